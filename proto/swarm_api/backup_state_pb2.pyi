@@ -170,6 +170,7 @@ class BackupRecord(_message.Message):
     CHANGED_FILES_FIELD_NUMBER: _builtins.int
     VANISHED_FILES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    MOMENT_ID_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -190,6 +191,8 @@ class BackupRecord(_message.Message):
     """see StoredSnapshot"""
     vanished_files: _builtins.int
     """likewise"""
+    moment_id: _builtins.str
+    """see BackupRun"""
     @_builtins.property
     def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why it may lack the right data, as sentences; empty: it is good, or was accepted"""
@@ -218,10 +221,11 @@ class BackupRecord(_message.Message):
         changed_files: _builtins.int = ...,
         vanished_files: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        moment_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "is_dump", b"is_dump", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "is_dump", b"is_dump", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -300,6 +304,7 @@ class BackupRun(_message.Message):
     POLICY_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
     ATTEMPTS_FIELD_NUMBER: _builtins.int
+    MOMENT_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """tells it from others"""
     asked_s: _builtins.int
@@ -308,6 +313,8 @@ class BackupRun(_message.Message):
     """the name of the service whose task runs the policy's commands"""
     attempts: _builtins.int
     """how many leaders have begun it"""
+    moment_id: _builtins.str
+    """shared by the data that are read while the same tasks rest; empty: there are no others"""
     @_builtins.property
     def policy(self) -> _specs_pb2.BackupPolicy:
         """with all defaults filled in"""
@@ -320,10 +327,11 @@ class BackupRun(_message.Message):
         policy: _specs_pb2.BackupPolicy | None = ...,
         service: _builtins.str = ...,
         attempts: _builtins.int = ...,
+        moment_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "attempts", b"attempts", "id", b"id", "policy", b"policy", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "attempts", b"attempts", "id", b"id", "moment_id", b"moment_id", "policy", b"policy", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

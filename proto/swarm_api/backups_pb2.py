@@ -29,7 +29,7 @@ from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x18swarm_api/overview.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\xb8\x01\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xe1\x01\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\x12$\n\x07verdict\x18( \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18) \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\tlast_good\x18* \x01(\x0b\x32\x16.swarm.v1.BackupRecord\"N\n\x13\x41\x63\x63\x65ptBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\">\n\x14\x41\x63\x63\x65ptBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\"H\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"\x8f\x01\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x03(\t\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xc7\x02\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12l\n\x0c\x41\x63\x63\x65ptBackup\x12\x1d.swarm.v1.AcceptBackupRequest\x1a\x1e.swarm.v1.AcceptBackupResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x18swarm_api/overview.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\xb8\x01\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xe1\x01\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\x12$\n\x07verdict\x18( \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18) \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\tlast_good\x18* \x01(\x0b\x32\x16.swarm.v1.BackupRecord\"N\n\x13\x41\x63\x63\x65ptBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\">\n\x14\x41\x63\x63\x65ptBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\";\n\x14\x43\x61ncelBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"(\n\x15\x43\x61ncelBackupsResponse\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x01 \x03(\t\"H\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"\x8f\x01\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x03(\t\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xb8\x03\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12l\n\x0c\x41\x63\x63\x65ptBackup\x12\x1d.swarm.v1.AcceptBackupRequest\x1a\x1e.swarm.v1.AcceptBackupResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12o\n\rCancelBackups\x12\x1e.swarm.v1.CancelBackupsRequest\x1a\x1f.swarm.v1.CancelBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,6 +46,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BACKUPS'].methods_by_name['AcceptBackup']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\rupdate volume'
   _globals['_BACKUPS'].methods_by_name['RunBackups']._loaded_options = None
   _globals['_BACKUPS'].methods_by_name['RunBackups']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\rupdate volume'
+  _globals['_BACKUPS'].methods_by_name['CancelBackups']._loaded_options = None
+  _globals['_BACKUPS'].methods_by_name['CancelBackups']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\rupdate volume'
   _globals['_LISTBACKUPSREQUEST']._serialized_start=161
   _globals['_LISTBACKUPSREQUEST']._serialized_end=198
   _globals['_LISTBACKUPSRESPONSE']._serialized_start=201
@@ -58,12 +60,16 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ACCEPTBACKUPREQUEST']._serialized_end=693
   _globals['_ACCEPTBACKUPRESPONSE']._serialized_start=695
   _globals['_ACCEPTBACKUPRESPONSE']._serialized_end=757
-  _globals['_RUNBACKUPSREQUEST']._serialized_start=759
-  _globals['_RUNBACKUPSREQUEST']._serialized_end=831
-  _globals['_RUNBACKUPSRESPONSE']._serialized_start=834
-  _globals['_RUNBACKUPSRESPONSE']._serialized_end=977
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=932
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=977
-  _globals['_BACKUPS']._serialized_start=980
-  _globals['_BACKUPS']._serialized_end=1307
+  _globals['_CANCELBACKUPSREQUEST']._serialized_start=759
+  _globals['_CANCELBACKUPSREQUEST']._serialized_end=818
+  _globals['_CANCELBACKUPSRESPONSE']._serialized_start=820
+  _globals['_CANCELBACKUPSRESPONSE']._serialized_end=860
+  _globals['_RUNBACKUPSREQUEST']._serialized_start=862
+  _globals['_RUNBACKUPSREQUEST']._serialized_end=934
+  _globals['_RUNBACKUPSRESPONSE']._serialized_start=937
+  _globals['_RUNBACKUPSRESPONSE']._serialized_end=1080
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=1035
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=1080
+  _globals['_BACKUPS']._serialized_start=1083
+  _globals['_BACKUPS']._serialized_end=1523
 # @@protoc_insertion_point(module_scope)

@@ -49,6 +49,11 @@ class BackupsStub:
                 request_serializer=swarm__api_dot_backups__pb2.RunBackupsRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_backups__pb2.RunBackupsResponse.FromString,
                 _registered_method=True)
+        self.CancelBackups = channel.unary_unary(
+                '/swarm.v1.Backups/CancelBackups',
+                request_serializer=swarm__api_dot_backups__pb2.CancelBackupsRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_backups__pb2.CancelBackupsResponse.FromString,
+                _registered_method=True)
 
 
 class BackupsServicer:
@@ -75,6 +80,13 @@ class BackupsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CancelBackups(self, request, context):
+        """Ends the backups, restores and test restores of some data as failed, and those that go together with them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BackupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -92,6 +104,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.RunBackups,
                     request_deserializer=swarm__api_dot_backups__pb2.RunBackupsRequest.FromString,
                     response_serializer=swarm__api_dot_backups__pb2.RunBackupsResponse.SerializeToString,
+            ),
+            'CancelBackups': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelBackups,
+                    request_deserializer=swarm__api_dot_backups__pb2.CancelBackupsRequest.FromString,
+                    response_serializer=swarm__api_dot_backups__pb2.CancelBackupsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -175,6 +192,33 @@ class Backups:
             '/swarm.v1.Backups/RunBackups',
             swarm__api_dot_backups__pb2.RunBackupsRequest.SerializeToString,
             swarm__api_dot_backups__pb2.RunBackupsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelBackups(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Backups/CancelBackups',
+            swarm__api_dot_backups__pb2.CancelBackupsRequest.SerializeToString,
+            swarm__api_dot_backups__pb2.CancelBackupsResponse.FromString,
             options,
             channel_credentials,
             insecure,

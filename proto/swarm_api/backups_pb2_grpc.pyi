@@ -37,6 +37,8 @@ class BackupsStub:
     """Lets a doubtful backup count as good."""
     RunBackups: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RunBackupsRequest, _backups_pb2.RunBackupsResponse]
     """Starts backups now. Each has ended when its series no longer has that run."""
+    CancelBackups: _grpc.UnaryUnaryMultiCallable[_backups_pb2.CancelBackupsRequest, _backups_pb2.CancelBackupsResponse]
+    """Ends the backups, restores and test restores of some data as failed, and those that go together with them."""
 
 @_typing.type_check_only
 class BackupsAsyncStub(BackupsStub):
@@ -47,6 +49,8 @@ class BackupsAsyncStub(BackupsStub):
     """Lets a doubtful backup count as good."""
     RunBackups: _aio.UnaryUnaryMultiCallable[_backups_pb2.RunBackupsRequest, _backups_pb2.RunBackupsResponse]  # type: ignore[assignment]
     """Starts backups now. Each has ended when its series no longer has that run."""
+    CancelBackups: _aio.UnaryUnaryMultiCallable[_backups_pb2.CancelBackupsRequest, _backups_pb2.CancelBackupsResponse]  # type: ignore[assignment]
+    """Ends the backups, restores and test restores of some data as failed, and those that go together with them."""
 
 class BackupsServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -72,5 +76,13 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.RunBackupsResponse, _abc.Awaitable[_backups_pb2.RunBackupsResponse]]:
         """Starts backups now. Each has ended when its series no longer has that run."""
+
+    @_abc_1.abstractmethod
+    def CancelBackups(
+        self,
+        request: _backups_pb2.CancelBackupsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.CancelBackupsResponse, _abc.Awaitable[_backups_pb2.CancelBackupsResponse]]:
+        """Ends the backups, restores and test restores of some data as failed, and those that go together with them."""
 
 def add_BackupsServicer_to_server(servicer: BackupsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -21,6 +21,7 @@ NEW_FEATURES: dict[str, str] = {
     "BackupTargetSpec.min_age_s": "A minimum age of backups",
     "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",
     "PreviewServiceChangeRequest": "A preview of a scale or a rollback",
+    "CancelBackupsRequest": "Cancelling a backup or restore",
 }
 
 _FEATURES_OF_0_3 = {

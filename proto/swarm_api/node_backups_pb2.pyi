@@ -172,6 +172,7 @@ class StoreSnapshotRequest(_message.Message):
     LIVE_FIELD_NUMBER: _builtins.int
     DATA_ID_FIELD_NUMBER: _builtins.int
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    TOGETHER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the run; the snapshot's tag"""
     volume: _builtins.str
@@ -194,6 +195,10 @@ class StoreSnapshotRequest(_message.Message):
     def after(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskCommand]: ...
     @_builtins.property
     def pause_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def together(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoreSnapshotRequest]:
+        """stored within the same pause; they have no hooks or pauses of their own"""
+
     def __init__(
         self,
         *,
@@ -207,10 +212,11 @@ class StoreSnapshotRequest(_message.Message):
         live: _builtins.bool = ...,
         data_id: _builtins.str = ...,
         cluster_id: _builtins.str = ...,
+        together: _abc.Iterable[Global___StoreSnapshotRequest] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dump", b"dump", "repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "cluster_id", b"cluster_id", "data_id", b"data_id", "dump", b"dump", "id", b"id", "live", b"live", "pause_task_ids", b"pause_task_ids", "repository", b"repository", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "cluster_id", b"cluster_id", "data_id", b"data_id", "dump", b"dump", "id", b"id", "live", b"live", "pause_task_ids", b"pause_task_ids", "repository", b"repository", "together", b"together", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -229,6 +235,7 @@ class StoredSnapshot(_message.Message):
     CHANGED_FILES_FIELD_NUMBER: _builtins.int
     VANISHED_FILES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    TOGETHER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """restic's short one, of 8 digits"""
     size_bytes: _builtins.int
@@ -244,6 +251,10 @@ class StoredSnapshot(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """sentences on what the node could not make sure of"""
 
+    @_builtins.property
+    def together(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredSnapshot]:
+        """one for each of StoreSnapshotRequest.together"""
+
     def __init__(
         self,
         *,
@@ -254,10 +265,11 @@ class StoredSnapshot(_message.Message):
         changed_files: _builtins.int = ...,
         vanished_files: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        together: _abc.Iterable[Global___StoredSnapshot] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "size_bytes", b"size_bytes", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "size_bytes", b"size_bytes", "together", b"together", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.backups.moments import moment_warnings
 from swarm_manager.core.backups.policies import paths_without_target, target_of, with_defaults
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
@@ -32,9 +33,10 @@ def require_target(view: View, policy: BackupPolicy, subject: str) -> None:
 
 
 def backup_warnings(view: View, spec: ServiceSpec) -> list[str]:
-    """Name the backups of a service that have no place to go."""
-    return [
+    """Name the backups of a service that have no place to go, or whose schedules interfere."""
+    placeless = [
         f"No backup of {path} in service {spec.annotations.name} is made, because the cluster has no target for "
         "it; an admin adds one with 'swarm-cli backup-target add'."
         for path in paths_without_target(view, spec)
     ]
+    return [*placeless, *moment_warnings(view, spec)]

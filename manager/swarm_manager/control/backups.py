@@ -1,9 +1,9 @@
 """Lists the backups of volumes and folders, and asks for new ones."""
 
-from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backups_pb2 import (
-    AcceptBackupRequest,
-    AcceptBackupResponse,
+    CancelBackupsRequest,
+    CancelBackupsResponse,
     ListBackupsRequest,
     ListBackupsResponse,
     RunBackupsRequest,
@@ -17,19 +17,21 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.backup_checks import require_target
 from swarm_manager.control.permitted import require, sees
+from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
-from swarm_manager.core.backups.doubts import accept
-from swarm_manager.core.backups.policies import Covered, covered_copies, series_named, target_of, with_defaults
+from swarm_manager.core.backups.cancelling import cancel, work_ids
+from swarm_manager.core.backups.moments import join_runs, taken_together
+from swarm_manager.core.backups.policies import Covered, covered_copies, target_of, with_defaults
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.timing import due_s
+from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
-from swarm_manager.errors import NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.lookup import first_few
 from swarm_manager.time_zones import zone_of
 
 
@@ -60,60 +62,74 @@ class BackupsRpcs(ServicerBase):
         """Ask the leader's loop for backups. One that is under way lacks the latest writes, so it is only named."""
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RunBackupsResponse:
-            reply, now_s = RunBackupsResponse(), changes.wall_ns // SECOND_NS
-            for covered in _chosen(view, set(request.volumes)):
-                series = current_series(view, covered, new_id(), now_s)
-                require(view, ["update"], VOLUME.noun, series.spec.owner)
-                # Without a policy no one has said which backups may go.
-                policy = copy_of(
-                    covered.policy or with_defaults(view, BackupPolicy(keep=BackupRetention(last=MAX_KEPT)))
-                )
-                policy.target = request.target or policy.target
-                require_target(view, policy, f"The backup of {name_of(series)}")
-                if series.HasField("run"):
-                    reply.earlier.append(series.id)
-                else:
-                    begin(series, policy, covered.service, new_id(), now_s)
-                    changes.update(series)
-                reply.run_ids[series.id] = series.run.id
+            reply = RunBackupsResponse()
+            for group in _groups(view, set(request.volumes)):
+                _ask_for(view, changes, group, request.target, reply)
             return reply
 
         return await write(self._store, request, RunBackupsResponse, decide)
 
-    async def AcceptBackup(self, request: AcceptBackupRequest) -> AcceptBackupResponse:
-        """Let a doubtful backup count as good. Nothing expires before the next backup."""
+    async def CancelBackups(self, request: CancelBackupsRequest) -> CancelBackupsResponse:
+        """End work in the state. The leader's loops then cancel its jobs, and let the tasks run again."""
+        if not request.volumes:
+            raise BadRequestError("The request names no volume; name at least one.")
 
-        def decide(view: Snapshot, changes: ChangeSetBuilder) -> AcceptBackupResponse:
-            series, record = _doubtful(view, request)
-            require(view, ["update"], VOLUME.noun, series.spec.owner)
-            changed = copy_of(series)
-            accept(changed, record.snapshot_id)
-            changes.update(changed)
-            return AcceptBackupResponse(record=record)
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> CancelBackupsResponse:
+            reply = CancelBackupsResponse()
+            ids = {work_id for name in request.volumes for work_id in _work_named(view, name)}
+            for series in map(copy_of, sorted(view.backup_series.values(), key=name_of)):
+                if effects := cancel(series, ids, changes.wall_ns // SECOND_NS):
+                    require(view, ["update"], VOLUME.noun, series.spec.owner)
+                    changes.update(series)
+                    reply.effects.extend(effects)
+            return reply
 
-        return await write(self._store, request, AcceptBackupResponse, decide)
+        return await write(self._store, request, CancelBackupsResponse, decide)
 
 
-def _doubtful(view: View, request: AcceptBackupRequest) -> tuple[BackupSeries, BackupRecord]:
-    found: list[tuple[BackupSeries, BackupRecord]] = []
-    for series in filter(sees(view), series_named(view, request.volume)):
-        if request.snapshot_id:
-            found += [(series, record) for record in series.records if record.snapshot_id == request.snapshot_id]
-        elif series.records:
-            found.append((series, series.records[-1]))
-    if not found:
-        what = f"snapshot {request.snapshot_id[:64]!r}" if request.snapshot_id else "backup"
-        remedy = Remedy(action="Choose a recorded one.", cli="'swarm-cli backups ls VOLUME' lists them")
-        raise NotFoundError(f"There is no {what} of {request.volume[:200]!r}", remedy)
-    doubtful = [(series, record) for series, record in found if record.doubts]
-    if not doubtful:
-        what = f"Snapshot {request.snapshot_id}" if request.snapshot_id else "The latest backup"
-        raise RefusedError(f"{what} of {request.volume} is not doubtful, so there is nothing to accept.")
-    if len(doubtful) > 1:
-        listed = first_few([f"{record.snapshot_id} on {record.node_name}" for _, record in doubtful])
-        remedy = Remedy(action="Name one of these snapshots.", cli="name one with --snapshot")
-        raise RefusedError(f"Several copies of {request.volume} have a doubtful backup: {listed}", remedy)
-    return doubtful[0]
+def _work_named(view: View, name: str) -> set[str]:
+    visible = filter(sees(view), view.backup_series.values())
+    if ids := {work_id for series in visible for work_id in work_ids(series, name)}:
+        return ids
+    remedy = Remedy(action="Look at what is under way.", cli="'swarm-cli backups ls' shows what is")
+    raise RefusedError(f"No backup, restore or test of {name[:200]!r} is under way", remedy)
+
+
+def _groups(view: View, names: set[str]) -> list[list[Covered]]:
+    """Return the chosen copies, each with those of its moment."""
+    chosen = set()
+    for covered in _chosen(view, names):
+        if names:
+            refuse_busy(view, covered.volume, [covered.copy.node_id], besides=Work.BACKUP)
+        chosen.add((name_of(covered.volume), covered.copy.node_id))
+    return [
+        group
+        for group in taken_together(view, covered_copies(view))
+        if any((name_of(covered.volume), covered.copy.node_id) in chosen for covered in group)
+    ]
+
+
+def _ask_for(
+    view: View, changes: ChangeSetBuilder, group: list[Covered], target: str, reply: RunBackupsResponse
+) -> None:
+    now_s = changes.wall_ns // SECOND_NS
+    begun: list[BackupSeries] = []
+    for covered in group:
+        series = current_series(view, covered, new_id(), now_s)
+        require(view, ["update"], VOLUME.noun, series.spec.owner)
+        # Without a policy no one has said which backups may go.
+        policy = copy_of(covered.policy or with_defaults(view, BackupPolicy(keep=BackupRetention(last=MAX_KEPT))))
+        policy.target = target or policy.target
+        require_target(view, policy, f"The backup of {name_of(series)}")
+        if series.HasField("run"):
+            reply.earlier.append(series.id)
+        else:
+            begin(series, policy, covered.service, new_id(), now_s)
+            begun.append(series)
+        reply.run_ids[series.id] = series.run.id
+    join_runs(begun)
+    for series in begun:
+        changes.update(series)
 
 
 def _chosen(view: View, names: set[str]) -> list[Covered]:

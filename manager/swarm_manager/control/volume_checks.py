@@ -1,12 +1,12 @@
 """Refuses requests about a volume that is busy, in use or out of reach, and says what to do instead."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from swarm_api.kinds import NODE, is_removed, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import has_left, is_folder, is_moving, is_wanted
+from swarm_api.states import has_left, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import find, sees
@@ -14,6 +14,7 @@ from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.schedule.volume_work import Work, explain, work_on
 from swarm_manager.core.schedule.ways_out import node_argument, restore_command, restore_recorded
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.objects import is_live
@@ -118,10 +119,10 @@ def refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
         raise RefusedError(f"Node {node} has yet to delete what an earlier move of {name} left there", remedy)
 
 
-def refuse_busy(view: View, volume: Volume) -> None:
-    """Raise RefusedError while the volume is being moved or deleted."""
-    refuse_moving(view, volume)
-    refuse_removed(volume)
+def refuse_busy(view: View, volume: Volume, node_ids: Collection[str] = (), *, besides: Work | None = None) -> None:
+    """Raise RefusedError while other work holds the volume on one of these nodes, by default on any."""
+    if work := work_on(view, volume, node_ids, besides=besides):
+        raise RefusedError(*explain(view, volume, work))
 
 
 def refuse_removed(volume: Volume) -> None:
@@ -129,21 +130,6 @@ def refuse_removed(volume: Volume) -> None:
     if is_removed(volume):
         raise RefusedError(
             f"Volume {name_of(volume)} is being deleted; wait until it is gone. {volume.removal.message}".strip()
-        )
-
-
-def refuse_moving(view: View, volume: Volume) -> None:
-    """Raise RefusedError while the volume is being moved."""
-    if is_moving(volume):
-        name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
-        raise RefusedError(
-            f"Volume {name} is being moved to {target}",
-            Remedy(
-                action="Wait, or cancel the move.",
-                cli=f"wait, or end that with 'swarm-cli volume cancel {name}'",
-                rpc="CancelVolumeMove",
-                target=name,
-            ),
         )
 
 

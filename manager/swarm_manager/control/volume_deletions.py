@@ -12,13 +12,14 @@ from swarm_api.states import has_options, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import require, visible
-from swarm_manager.control.volume_checks import node_of_copy, refuse_moving, refuse_removed, refuse_users
+from swarm_manager.control.volume_checks import node_of_copy, refuse_busy, refuse_removed, refuse_users
 from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
-from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear
+from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear, returning
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.schedule.copy_backups import services_of
+from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -40,7 +41,7 @@ def delete_volume(
         refuse_removed(volume)
     if volume.HasField("removal") and not force:
         return []
-    refuse_moving(view, volume)
+    refuse_busy(view, volume, besides=Work.REMOVAL)
     node_ids = nodes_to_clear(view, volume)
     if not is_folder(volume):
         users = _users(view, volume, node_ids or view.nodes, removed_services)
@@ -66,8 +67,8 @@ def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str
     name = name_of(volume)
     require(view, ["remove"], VOLUME.noun, name)
     changes.followers.add(volume.id)  # the record only changes, which would take another permission
-    refuse_moving(view, volume)
     node_id = node_of_copy(view, volume, node)
+    refuse_busy(view, volume, [node_id], besides=Work.REMOVAL)
     if volume.removal.node_ids != [node_id] or not volume.removal.keeps_volume:
         refuse_removed(volume)
     if node_id in view.nodes and view.node_is_gone(node_id) and not force:
@@ -127,7 +128,8 @@ def _users(view: View, volume: Volume, node_ids: Iterable[str], removed_services
         return is_wanted(task) and (is_job(service.spec) or not is_stopped(service.spec))
 
     up = (node_id for node_id in node_ids if not view.node_is_gone(node_id))
-    return [task for node_id in up for task in holders(view, volume, node_id) if stays(task)]
+    tasks = (task for node_id in up for task in holders(view, volume, node_id) + returning(view, volume, node_id))
+    return list(filter(stays, tasks))
 
 
 def _only_the_lost_copy(view: View, volume: Volume) -> Remedy | None:

@@ -27,6 +27,7 @@ from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.schedule.inherited_mounts import slot_of
+from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.schedule.ways_out import nodes_with_other_data, restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -49,11 +50,11 @@ def volume_to_restore(view: View, name: str) -> Volume:
     return Volume(id=new_id(), spec=spec)
 
 
-def restore_place(view: View, volume: Volume, node: str, source: str) -> RestorePlace:
+def restore_place(view: View, volume: Volume, node: str, source: str, *, is_written: bool = False) -> RestorePlace:
     """Choose by the nodes that the user named, or raise RefusedError."""
     name = name_of(volume)
     refuse_folder(volume)
-    refuse_busy(view, volume)
+    refuse_busy(view, volume, besides=Work.BACKUP if is_written else None)  # one may fall due while the files arrive
     if has_options(volume):
         raise RefusedError(f"Volume {name} has a driver or options; only plain volumes can be restored.")
     if not node and not copies_of(view, volume):
@@ -112,7 +113,7 @@ def record_restore(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRe
     require(view, ["update"], VOLUME.noun, request.name)
     volume = volume_to_restore(view, request.name)
     _refuse_returned(view, volume, request)
-    node_id, source_id = restore_place(view, volume, request.node, request.source)
+    node_id, source_id = restore_place(view, volume, request.node, request.source, is_written=True)
     changed = restored(volume, node_id, source_id, changes.now)
     note_given_up(view, changed, copy_on(volume, source_id))
     if volume.id in view.volumes:

@@ -1,35 +1,35 @@
-"""One backup of a series, or one deletion of its expired backups."""
+"""One backup of a series, or of all the series of one moment (`core/backups/moments.py`)."""
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
-from google.protobuf.message import DecodeError
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoredSnapshot, StoreSnapshotRequest
 from swarm_api.restic.errors import ResticError
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
 
+from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, UnavailableError
-from swarm_manager.rpc.status import StatusError
+from swarm_manager.leader.jobs import NodeLine, SilentNodeError, change_series, commit
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.interface import Committed, Store
+from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
 _MAX_ATTEMPTS = 3
-_SILENCE_S = 60.0  # a node answers every second
 _CONNECT_S = 15  # nodes take a moment to find a new leader
 _POLL_INTERVAL_S = 0.05
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{8,64}")  # it comes from a node, and becomes an argument of restic
@@ -50,55 +50,70 @@ class Repositories(Protocol):
 
 @dataclass(eq=False)
 class BackupJob:
-    """Does what the series needed when the job was made."""
+    """Does the runs that its series had when the job was made. All of them are recorded, or none."""
 
     store: Store
     nodes: NodeCalls
     repositories: Repositories
     wall_s: Callable[[], float]
-    wake: Callable[[], None]  # has the loop look at `stopped_volume_id`
+    wake: Callable[[], None]  # has the loop look at `stopped`
     term: int
-    series: BackupSeries
-    stopped_volume_id: str = ""  # its tasks on the node must not run
+    group: Sequence[BackupSeries]
+    stopped: set[tuple[str, str]] = field(default_factory=set)  # the copies, by name and node, whose tasks must not run
+    _records: dict[str, BackupRecord] = field(default_factory=dict)  # of what is stored so far, by the series' id
 
     def __post_init__(self) -> None:
-        self.series_id, self.node_id = self.series.id, self.series.spec.node_id
+        self._id = job_id(self.group[0])
+        self._node_id = self.group[0].spec.node_id
 
     async def run(self) -> None:
         """Work, and commit the outcome."""
-        await (self._back_up() if self.series.HasField("run") else self._prune())
-
-    async def _back_up(self) -> None:
-        timeout_s = self.series.run.policy.timeout.seconds
-        await self._change(_count_attempt)
+        timeout_s = max(series.run.policy.timeout.seconds for series in self.group)
+        await change_series(self.store, self.term, [series.id for series in self.group], self._count_attempt)
+        why = ""
         try:
             async with asyncio.timeout(timeout_s):
-                record = await self._take()
+                await self._take()
         except TimeoutError:
             why = f"The backup took more than {duration(timeout_s)}; check the target, or raise 'timeout' in x-backup."
-        except StatusError as error:
-            why = f"Node {self.series.spec.node_name}: {error}"
         except (BackupError, ManagerError, ResticError) as error:
             why = str(error)
-        else:
-            await self._change(lambda series: succeed(series, record, zone_of))
-            return
-        await self._change(lambda series: fail(series, why, int(self.wall_s())))
+        await commit(self.store, self.term, partial(self._end, why))
 
-    async def _take(self) -> BackupRecord:
-        series, policy = self.series, self.series.run.policy
-        if series.run.attempts >= _MAX_ATTEMPTS:
+    async def _take(self) -> None:
+        if self.group[0].run.attempts >= _MAX_ATTEMPTS:
             raise BackupError(f"The leader changed {_MAX_ATTEMPTS} times during the backup; check the managers.")
+        targets = [await self._ready_target(series) for series in self.group]
+        await self._stop_tasks()
+        taken_s = int(self.wall_s())
+        requests = [self._request(series, target) for series, target in zip(self.group, targets, strict=True)]
+        async with aclosing(self._snapshots(requests)) as snapshots:
+            for series, target, request in zip(self.group, targets, requests, strict=True):
+                stored = await anext(snapshots, StoredSnapshot())
+                self._records[series.id] = self._record(series, target, request, stored, taken_s)
+
+    async def _ready_target(self, series: BackupSeries) -> BackupTarget:
+        policy = series.run.policy
         if (target := target_of(self.store.snapshot, policy)) is None:
             raise BackupError("Its target was removed; add it again, or name another one.")
         has_worked = not series.last.error and any(record.target_id == target.id for record in series.records)
         if policy.consistency or not has_worked:  # no service is halted for a target that is down
             await self.repositories.ensure_repository(target, series.spec.repository)
-        if policy.consistency == BackupPolicy.CONSISTENCY_STOP:
-            await self._stop_tasks()
-        request, taken_s = store_request(self.store.snapshot, series), int(self.wall_s())
+        return target
+
+    def _request(self, series: BackupSeries, target: BackupTarget) -> StoreSnapshotRequest:
+        request = store_request(self.store.snapshot, series)
         request.repository.CopyFrom(self.repositories.node_repository(target, series.spec.repository))
-        stored = await self._store_once_connected(request)
+        return request
+
+    def _record(
+        self,
+        series: BackupSeries,
+        target: BackupTarget,
+        request: StoreSnapshotRequest,
+        stored: StoredSnapshot,
+        taken_s: int,
+    ) -> BackupRecord:
         known = {record.snapshot_id for record in (*series.records, *series.expired)}
         if not _SNAPSHOT_ID.fullmatch(stored.id) or stored.id in known:
             raise BackupError(f"Node {series.spec.node_name} names no new snapshot; read its log.")
@@ -113,20 +128,33 @@ class BackupJob:
             added_bytes=stored.added_bytes,
             is_dump=request.HasField("dump"),
             node_name=series.spec.node_name,
+            moment_id=series.run.moment_id,
         )
 
     async def _stop_tasks(self) -> None:
-        name = name_of(self.series)
-        self.stopped_volume_id = ready_copy(self.store.snapshot, self.series).volume.id
+        stopping = [series for series in self.group if series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP]
+        names = [name_of(ready_copy(self.store.snapshot, series).volume) for series in stopping]
+        self.stopped = {(name, self._node_id) for name in names}
         self.wake()
-        while True:
-            view = self.store.snapshot
-            volume = view.named(VOLUME, name)
-            if volume is None or view.node_is_gone(self.node_id):
-                raise BackupError("The data or their node went away while the tasks stopped; check the node.")
-            if self.node_id in volume.stopped_for and not tasks_with(view, name, self.node_id):
-                return
+        while not all(map(self._is_at_rest, names)):  # noqa: ASYNC110 - it lasts only while the tasks stop
             await asyncio.sleep(_POLL_INTERVAL_S)
+
+    def _is_at_rest(self, name: str) -> bool:
+        view = self.store.snapshot
+        volume = view.named(VOLUME, name)
+        if volume is None or view.node_is_gone(self._node_id):
+            raise BackupError("The data or their node went away while the tasks stopped; check the node.")
+        return self._node_id in volume.stopped_for and not tasks_with(view, name, self._node_id)
+
+    # The node
+
+    async def _snapshots(self, requests: Sequence[StoreSnapshotRequest]) -> AsyncGenerator[StoredSnapshot]:
+        """Yield the snapshot of each request. A stop lasts as long as this job, but a pause ends with its call."""
+        pauses = any(request.pause_task_ids for request in requests)
+        for request in [in_one_pause(requests)] if pauses else requests:
+            stored = await self._store_once_connected(request)
+            for snapshot in (stored, *stored.together):
+                yield snapshot
 
     async def _store_once_connected(self, request: StoreSnapshotRequest) -> StoredSnapshot:
         clock = asyncio.get_running_loop().time
@@ -135,53 +163,39 @@ class BackupJob:
             try:
                 return await self._store_snapshot(request)
             except UnavailableError:
-                if clock() > deadline or self.store.snapshot.node_is_gone(self.node_id):
+                if clock() > deadline or self.store.snapshot.node_is_gone(self._node_id):
                     raise
             await asyncio.sleep(1)
 
     async def _store_snapshot(self, request: StoreSnapshotRequest) -> StoredSnapshot:
+        node = NodeLine(self.store.snapshot, self.nodes, self._node_id)
         try:
-            async with aclosing(self.nodes.call(self.node_id, "StoreSnapshot", serialized(request))) as answers:
+            async with aclosing(node.answers("StoreSnapshot", request, SnapshotProgress)) as answers:
                 while True:
-                    async with asyncio.timeout(_SILENCE_S):
-                        progress = SnapshotProgress.FromString(await anext(answers))
+                    progress = await anext(answers)
                     if progress.is_complete:
                         return progress.snapshot
-        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
-            node = self.series.spec.node_name
-            raise BackupError(f"Node {node} stopped answering before the backup was complete; check it.") from error
+        except SilentNodeError as error:
+            why = f"Node {node.name} stopped answering before the backup was complete; check it."
+            raise BackupError(why) from error
 
-    async def _prune(self) -> None:
-        done, why = set(), ""
-        for target_id in sorted({record.target_id for record in self.series.expired}):
-            ids = [record.snapshot_id for record in self.series.expired if record.target_id == target_id]
-            try:
-                if target := self.store.snapshot.backup_targets.get(target_id):
-                    await self.repositories.forget_snapshots(target, self.series.spec.repository, ids)
-                done.update(ids)
-            except (ManagerError, ResticError) as error:
-                why = str(error)[:MAX_PROBLEM_LENGTH]
+    # The state
 
-        def note(series: BackupSeries) -> None:
-            left = [copy_of(record) for record in series.expired if record.snapshot_id not in done]
-            del series.expired[:]
-            series.expired.extend(left)
-            series.prune_error = why
+    def _count_attempt(self, series: BackupSeries) -> None:
+        if job_id(series) == self._id:
+            series.run.attempts += 1
 
-        await self._change(note)
-
-    async def _change(self, change: Callable[[BackupSeries], None]) -> None:
-        """Commit a change of the series, unless it or this job's run is gone."""
-        while current := self.store.snapshot.backup_series.get(self.series_id):
-            if self.series.run.id not in ("", current.run.id):
-                return
-            series, changes = copy_of(current), ChangeSetBuilder()
-            change(series)
+    def _end(self, why: str, view: View, changes: ChangeSetBuilder) -> None:
+        """End the runs that were not cancelled meanwhile; with a reason, as failed."""
+        stored = filter(None, (view.backup_series.get(series.id) for series in self.group))
+        group = [copy_of(series) for series in stored if job_id(series) == self._id]
+        for series in group:
+            if why:
+                fail(series, why, int(self.wall_s()))
+                if series.id in self._records:  # half a moment is no backup
+                    series.expired.append(self._records[series.id])
+            else:
+                succeed(series, self._records[series.id], zone_of)
+        keep_whole_moments(view, group)
+        for series in group:
             changes.update(series)
-            if isinstance(await self.store.propose(changes.change_set, self.term), Committed):
-                return
-            await asyncio.sleep(_POLL_INTERVAL_S)
-
-
-def _count_attempt(series: BackupSeries) -> None:
-    series.run.attempts += 1

@@ -10,85 +10,76 @@ Theory of operation
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from itertools import islice
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from itertools import chain, islice
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
-from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.control import backup_repositories
-from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
+from swarm_manager.core.backups.moments import join_runs, taken_together
+from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
 from swarm_manager.core.backups.timing import due_s
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.backups.turns import backups_to_run
+from swarm_manager.core.schedule.volume_work import Work, stopped_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import BackupJob, Repositories
+from swarm_manager.leader.jobs import Jobs
+from swarm_manager.leader.repository_upkeep import RepositoryUpkeep
 from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
-_JOBS_AT_ONCE = 4  # each may run restic on this manager
 _CHANGES_AT_ONCE = 20  # a series may be large, and they must fit into an entry of the log
 _INTERVAL_S = 10.0
 _BATCH_WINDOW_S = 0.05
-_PRUNE_RETRY_S = 3600
-_REASON = "backup"
 
 
 @dataclass(slots=True)
 class BackupRunner:
-    """Keeps a series for each copy with a policy, and runs one job for each node at a time."""
+    """Keeps a series for each copy with a policy, and has a job for each backup whose turn it is."""
 
     store: Store
     nodes: NodeCalls
     repositories: Repositories = backup_repositories
     wall_s: Callable[[], float] = time.time
-    _pruned_s: dict[str, float] = field(default_factory=dict)
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         changes = StateChanges(self.store, _watched)
-        jobs: dict[BackupJob, asyncio.Task[None]] = {}
+        new_job = partial(BackupJob, self.store, self.nodes, self.repositories, self.wall_s, changes.wake, term)
+        upkeep = RepositoryUpkeep(self.store, self.repositories, self.wall_s, term)
+        jobs: dict[str, BackupJob] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(changes.follow())
+            backups: Jobs[str] = Jobs(group, changes.wake)
+            chores: Jobs[str] = Jobs(group, changes.wake)
             while True:
                 began = time.thread_time()
-                jobs = {job: task for job, task in jobs.items() if not task.done()}
-                for series in self._with_work():
-                    is_free = all(job.series_id != series.id and job.node_id != series.spec.node_id for job in jobs)
-                    if is_free and len(jobs) < _JOBS_AT_ONCE:
-                        job = BackupJob(
-                            self.store, self.nodes, self.repositories, self.wall_s, changes.wake, term, series
-                        )
-                        jobs[job] = group.create_task(job.run())
-                        jobs[job].add_done_callback(lambda _: changes.wake())
-                        self._pruned_s[series.id] = 0 if series.HasField("run") else self.wall_s()
-                decided = self._decide({(job.stopped_volume_id, job.node_id) for job in jobs})
+                turns = backups_to_run(self.store.snapshot, jobs.keys(), chores.running)
+                jobs = {key: jobs.get(key) or new_job(series) for key, series in turns.items()}
+                backups.keep({key: job.run for key, job in jobs.items()})
+                chores.keep(upkeep.jobs(chores.running))
+                decided = self._decide({copy for job in jobs.values() for copy in job.stopped})
                 rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
                 if not decided.is_empty:
                     await self.store.propose(decided.change_set, term)
                 await asyncio.sleep(rest_s)
                 await changes.wait(_INTERVAL_S)
 
-    def _with_work(self) -> Iterator[BackupSeries]:
-        everything = sorted(self.store.snapshot.backup_series.values(), key=lambda series: series.run.asked_s)
-        yield from (series for series in everything if series.HasField("run"))
-        for series in everything:
-            has_rested = not series.prune_error or self.wall_s() > self._pruned_s.get(series.id, 0) + _PRUNE_RETRY_S
-            if series.expired and has_rested and not is_restoring(series) and not series.test.id:
-                yield series
-
     def _decide(self, stopped: set[tuple[str, str]]) -> ChangeSetBuilder:
         view, changes = self.store.snapshot, ChangeSetBuilder()
-        for volume in _with_stops(view, stopped):
+        for volume in stopped_for(view, Work.BACKUP, stopped):
             changes.update(volume)
         copies = covered_copies(view) if _has_backups(view) else []
-        for series in islice(self._changed_series(view, copies), _CHANGES_AT_ONCE):
+        changed = (self._changed_series(view, group) for group in taken_together(view, copies))
+        for series in chain.from_iterable(islice(filter(None, changed), _CHANGES_AT_ONCE)):
             changes.update(series)
         planned = {covered.series.id for covered in copies if covered.series and covered.policy}
         for series in view.backup_series.values():
@@ -98,17 +89,22 @@ class BackupRunner:
                 changes.delete(series)
         return changes
 
-    def _changed_series(self, view: View, copies: list[Covered]) -> Iterator[BackupSeries]:
+    def _changed_series(self, view: View, group: list[Covered]) -> list[BackupSeries]:
+        """Return those series of a group that are new, have moved, or begin a backup because one of them is due."""
         now_s = int(self.wall_s())
-        for covered in copies:
-            if covered.policy is None and covered.series is None:
-                continue
-            series = current_series(view, covered, new_id(), now_s)
-            is_ready = not series.HasField("run") and not any(obstacles(view, covered)) and not lacks_dump(series)
-            if is_ready and covered.policy and due_s(series, covered.policy, zone_of) <= now_s:
-                begin(series, covered.policy, covered.service, new_id(), now_s)
-            if series != covered.series:
-                yield series
+        known = (covered for covered in group if covered.policy or covered.series)
+        pairs = [(covered, current_series(view, covered, new_id(), now_s)) for covered in known]
+        is_due = any(covered.policy and due_s(series, covered.policy, zone_of) <= now_s for covered, series in pairs)
+        if is_due and all(_can_begin(view, covered, series) for covered, series in pairs):
+            for covered, series in pairs:
+                if covered.policy:
+                    begin(series, covered.policy, covered.service, new_id(), now_s)
+            join_runs([series for _, series in pairs])
+        return [series for covered, series in pairs if series != covered.series]
+
+
+def _can_begin(view: View, covered: Covered, series: BackupSeries) -> bool:
+    return not series.HasField("run") and not any(obstacles(view, covered)) and not lacks_dump(series)
 
 
 def _has_backups(view: View) -> bool:
@@ -118,15 +114,3 @@ def _has_backups(view: View) -> bool:
 def _watched(view: View) -> tuple[object, ...]:
     parts = (view.backup_targets, view.backup_series, view.cluster, view.volumes, view.services)
     return parts if _has_backups(view) else parts[:2]
-
-
-def _with_stops(view: View, stopped: set[tuple[str, str]]) -> Iterator[Volume]:
-    """Yield the volumes that change so that just these copies, by volume and node, are stopped for a backup."""
-    for volume in view.volumes.values():
-        wanted = {node_id: _REASON for volume_id, node_id in stopped if volume_id == volume.id}
-        wanted |= {node_id: reason for node_id, reason in volume.stopped_for.items() if reason != _REASON}
-        if wanted != dict(volume.stopped_for):
-            changed = copy_of(volume)
-            changed.stopped_for.clear()
-            changed.stopped_for.update(wanted)
-            yield changed

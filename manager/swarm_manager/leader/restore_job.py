@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import grpc
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import Message
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
@@ -26,16 +26,18 @@ from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.backups.store_request import takes_commands
+from swarm_manager.core.backups.unattended import end_test
 from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, NotLeaderError, OutcomeUnknownError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.leader.jobs import NodeLine, SilentNodeError, change_series, commit
 from swarm_manager.relay.mount_survey import data_on_node
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.interface import Committed, Store
+from swarm_manager.store.interface import Store
 
 _SILENCE_S = 60.0  # a node answers every second
 _TASK_TIMEOUT_S = 900.0  # for tasks to stop, or to get their image and start
@@ -86,9 +88,10 @@ class RestoreJobs:
             break
 
         def note(current: BackupSeries) -> None:
-            current.test.id, current.test.ended_s, current.test.error = "", int(self.wall_s()), why
+            if current.test.id == series.test.id:
+                end_test(current, int(self.wall_s()), why)
 
-        await self._change([series], note)
+        await change_series(self.store, self.term, [series.id], note)
 
     def _group(self, restore_id: str) -> list[BackupSeries]:
         restoring = filter(is_restoring, self.store.snapshot.backup_series.values())
@@ -105,8 +108,7 @@ class RestoreJobs:
         elif phase == BackupRestore.PHASE_COPYING:
             for series in group:
                 await (self._prove_dump if series.restore.loads else self._copy)(series)
-            while not await self._place(self._group(group[0].restore.id)):  # noqa: ASYNC110 - it retries a commit
-                await asyncio.sleep(_POLL_INTERVAL_S)
+            await commit(self.store, self.term, partial(self._place, group[0].restore.id))
         else:
             await self._load(group[0])
 
@@ -140,9 +142,9 @@ class RestoreJobs:
         request = self._reading(series, restore.id + series.id, restore.snapshot_id)
         await self._call(restore.node_id, "VerifySnapshot", request, series)
 
-    async def _place(self, group: list[BackupSeries]) -> bool:
+    def _place(self, restore_id: str, view: View, changes: ChangeSetBuilder) -> None:
+        group = self._group(restore_id)
         self._check(group)
-        view, changes = self.store.snapshot, ChangeSetBuilder(now=self.store.clock.read().now)
         for series in map(copy_of, group):
             restore = series.restore
             if volume := placed(view, series, new_id(), changes.now):
@@ -157,7 +159,6 @@ class RestoreJobs:
             else:
                 end(restore, int(self.wall_s()))
             changes.update(series)
-        return await self._commit(changes)
 
     async def _load(self, series: BackupSeries) -> None:
         why = f"No task became ready to load the dump of {name_of(series)}; check its service."
@@ -199,32 +200,24 @@ class RestoreJobs:
 
     async def _call(self, node_id: str, method: str, request: Message, *restoring: BackupSeries) -> None:
         """Return when the node has done it. UnavailableError means that it is worth asking again."""
-        node = self.store.snapshot.name_of_node(node_id)
+        node = NodeLine(self.store.snapshot, self.nodes, node_id)
         try:
-            async with aclosing(self.nodes.call(node_id, method, serialized(request))) as answers:
-                while True:
-                    async with asyncio.timeout(_SILENCE_S):
-                        if SnapshotProgress.FromString(await anext(answers)).is_complete:
-                            return
+            async with aclosing(node.answers(method, request, SnapshotProgress)) as answers:
+                while not (await anext(answers)).is_complete:
                     self._check(list(restoring))
         except StatusError as error:
             kind = UnavailableError if error.code == grpc.StatusCode.UNAVAILABLE else RestoreError
-            raise kind(f"Node {node}: {error}") from error
-        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
-            raise RestoreError(f"Node {node} stopped answering before it had the whole backup; check it.") from error
+            raise kind(str(error)) from error
+        except SilentNodeError as error:
+            why = f"Node {node.name} stopped answering before it had the whole backup; check it."
+            raise RestoreError(why) from error
 
     async def _change(self, group: list[BackupSeries], change: Callable[[BackupSeries], None]) -> None:
-        while True:
-            changes, stored = ChangeSetBuilder(), self.store.snapshot.backup_series
-            for current in (copy_of(stored[series.id]) for series in group if series.id in stored):
-                change(current)
-                changes.update(current)
-            if await self._commit(changes):
-                return
-            await asyncio.sleep(_POLL_INTERVAL_S)
+        def unless_cancelled(series: BackupSeries) -> None:
+            if is_restoring(series) and series.restore.id == group[0].restore.id:
+                change(series)
 
-    async def _commit(self, changes: ChangeSetBuilder) -> bool:
-        return changes.is_empty or isinstance(await self.store.propose(changes.change_set, self.term), Committed)
+        await change_series(self.store, self.term, [series.id for series in group], unless_cancelled)
 
 
 def _note_copying(series: BackupSeries) -> None:

@@ -4,8 +4,10 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
 
 from swarm_manager.control import backup_repositories
@@ -16,6 +18,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.leader.jobs import Jobs
 from swarm_manager.leader.restore_job import RestoreJobs
 from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -23,9 +26,9 @@ from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
 _COPIES_FOR_EACH_NODE = 2
+_TESTS_AT_ONCE = 3
 _INTERVAL_S = 5.0
 _BATCH_WINDOW_S = 0.05
-_TEST = "test"  # the key of its job: one runs at a time
 
 
 @dataclass(slots=True)
@@ -41,19 +44,14 @@ class RestoreRunner:
         """Work until cancelled."""
         changes = StateChanges(self.store, _watched)
         jobs = RestoreJobs(self.store, self.nodes, self.repositories, self.wall_s, term)
-        running: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(changes.follow())
+            restores: Jobs[str] = Jobs(group, changes.wake)
+            tests: Jobs[str] = Jobs(group, changes.wake)
             while True:
                 began, view = time.thread_time(), self.store.snapshot
-                running = {key: task for key, task in running.items() if not task.done()}
-                work = {key: jobs.restore(key) for key in _next_restores(view, set(running))}
-                tested = next((series for series in view.backup_series.values() if series.test.id), None)
-                if tested and _TEST not in running:
-                    work[_TEST] = jobs.test(tested)
-                for key, job in work.items():
-                    running[key] = group.create_task(job)
-                    running[key].add_done_callback(lambda _: changes.wake())
+                restores.keep({key: partial(jobs.restore, key) for key in _next_restores(view, restores.running)})
+                tests.keep({series.test.id: partial(jobs.test, series) for series in _next_tests(view, tests.running)})
                 decided = self._decide(view)
                 rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
                 if not decided.is_empty:
@@ -77,7 +75,7 @@ def _watched(view: View) -> tuple[object, ...]:
 
 
 def _next_restores(view: View, running: set[str]) -> set[str]:
-    """Return the restores that get a job. One that waits for its task holds up none: the task may depend on those."""
+    """Return the restores that have a job. One that waits for its task holds up none: the task may depend on those."""
     restores = [series.restore for series in view.backup_series.values() if is_restoring(series)]
     chosen = {restore.id for restore in restores if restore.phase == BackupRestore.PHASE_LOADING}
     copying: dict[str, set[str]] = {}
@@ -85,4 +83,9 @@ def _next_restores(view: View, running: set[str]) -> set[str]:
         on_node = copying.setdefault(restore.node_id, set())
         if restore.id not in chosen and len(on_node) < _COPIES_FOR_EACH_NODE:
             on_node.add(restore.id)
-    return chosen.union(*copying.values()) - running
+    return chosen.union(*copying.values())
+
+
+def _next_tests(view: View, running: set[str]) -> list[BackupSeries]:
+    asked = (series for series in view.backup_series.values() if series.test.id)
+    return sorted(asked, key=lambda series: series.test.id not in running)[:_TESTS_AT_ONCE]

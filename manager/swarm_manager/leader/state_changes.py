@@ -6,6 +6,7 @@ from collections.abc import Callable
 from operator import is_
 
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import TooOldError
 from swarm_manager.store.interface import Store
 
 
@@ -19,19 +20,22 @@ class StateChanges:
 
     async def follow(self) -> None:
         """Follow the commits until cancelled."""
-        seen = self._parts(self._store.snapshot)
-        self.wake()
-        async for _ in self._store.follow(self._store.snapshot.index):
-            parts = self._parts(self._store.snapshot)
-            if not all(map(is_, parts, seen)):
-                seen = parts
-                self.wake()
+        while True:
+            seen = self._parts(self._store.snapshot)
+            self.wake()
+            with contextlib.suppress(TooOldError):  # only the present state matters, so missed commits do not
+                async for _ in self._store.follow(self._store.snapshot.index):
+                    parts = self._parts(self._store.snapshot)
+                    if not all(map(is_, parts, seen)):
+                        seen = parts
+                        self.wake()
+                return
 
     def wake(self) -> None:
         """End the current wait, or the next one."""
         self._changed.set()
 
-    async def wait(self, timeout_s: float) -> None:
+    async def wait(self, timeout_s: float | None = None) -> None:
         """Return after a change, or after the timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from functools import partial
 
 import structlog
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
@@ -16,9 +17,11 @@ from swarm_manager.control.backup_repositories import opened
 from swarm_manager.core.backups.state_copies import INTERVAL_S, records_digest, wait_s
 from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.leader.jobs import Jobs, commit
 from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.interface import Committed, Store
+from swarm_manager.store.interface import Store
 
 _log = structlog.get_logger("backups")
 _BATCH_WINDOW_S = 0.5
@@ -35,22 +38,20 @@ class StateCopier:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         changes = StateChanges(self._store, lambda view: (view.backup_targets, view.backup_series))
-        jobs: dict[str, tuple[BackupTarget, asyncio.Task[None]]] = {}
+        copied: dict[str, BackupTarget] = {}  # each target with a job, as it was when that began
         async with asyncio.TaskGroup() as group:
             group.create_task(changes.follow())
+            jobs: Jobs[str] = Jobs(group, changes.wake)
             while True:
-                jobs = {key: (target, job) for key, (target, job) in jobs.items() if not job.done()}
-                for target, job in jobs.values():
-                    if self._is_outdated(target) and not job.cancelling():
-                        job.cancel()
+                busy = jobs.running
+                copied = {key: old for key, old in copied.items() if key in busy and not self._is_outdated(old)}
                 digest, pause_s = records_digest(self._store.snapshot), float(INTERVAL_S)
                 for target in self._store.snapshot.backup_targets.values():
                     if left_s := wait_s(target.state, digest, time.time()):
                         pause_s = min(pause_s, left_s)
-                    elif target.id not in jobs:
-                        job = group.create_task(self.copy_to(target, term))
-                        job.add_done_callback(lambda _: changes.wake())
-                        jobs[target.id] = target, job
+                    elif target.id not in busy:
+                        copied[target.id] = target
+                jobs.keep({key: partial(self.copy_to, target, term) for key, target in copied.items()})
                 await changes.wait(pause_s)
                 await asyncio.sleep(_BATCH_WINDOW_S)
 
@@ -62,7 +63,7 @@ class StateCopier:
         except ResticError as error:
             _log.warning("the cluster's state was not backed up", target=name_of(target), reason=str(error))
             outcome = StateBackup(error=str(error), failed_s=int(time.time()))
-        await self._record(target, outcome, term)
+        await commit(self._store, term, partial(self._record, target, outcome))
         if 0 < target.state.taken_s // INTERVAL_S < outcome.taken_s // INTERVAL_S:
             try:
                 await restic.unlock(remove_all=True)
@@ -87,14 +88,12 @@ class StateCopier:
             snapshot_id=stored.id, taken_s=head.taken_at.seconds, index=view.index, records_digest=records_digest(view)
         )
 
-    async def _record(self, target: BackupTarget, outcome: StateBackup, term: int) -> None:
-        while not self._is_outdated(target):
-            changed, changes = copy_of(self._store.snapshot.backup_targets[target.id]), ChangeSetBuilder()
+    def _record(self, target: BackupTarget, outcome: StateBackup, view: View, changes: ChangeSetBuilder) -> None:
+        if not self._is_outdated(target):
+            changed = copy_of(view.backup_targets[target.id])
             changed.state.error, changed.state.failed_s = "", 0
             changed.state.MergeFrom(outcome)
             changes.update(changed)
-            if isinstance(await self._store.propose(changes.change_set, term), Committed):
-                return
 
     def _is_outdated(self, target: BackupTarget) -> bool:
         current = self._store.snapshot.backup_targets.get(target.id)

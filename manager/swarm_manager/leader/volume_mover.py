@@ -6,15 +6,15 @@ in the same phase.  So a new leader continues where the last one stopped.
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import grpc
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import Message
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import name_of
 from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
@@ -26,9 +26,11 @@ from swarm_manager.core.schedule.copies import (
     copy_on,
 )
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.leader.data_finder import identify
+from swarm_manager.leader.jobs import Job, Jobs, NodeLine
+from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
@@ -36,7 +38,6 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 M = TypeVar("M", bound=Message)
-_Work = Callable[[], Coroutine[Any, Any, None]]
 
 STALL_TIMEOUT_S = 60.0  # of failures without progress; then the tasks start again where they were
 HANG_TIMEOUT_S = 300.0  # the same without a failure: the sender may serve others first, and a sync may take long
@@ -81,17 +82,15 @@ class VolumeMover:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         self._term = term
-        running: dict[object, asyncio.Task[None]] = {}
+        changes = StateChanges(self._store, lambda view: (view.volumes,))
         async with asyncio.TaskGroup() as group:
+            group.create_task(changes.follow())
+            jobs: Jobs[object] = Jobs(group, changes.wake)
             while True:
-                wanted = dict(self._work())
-                for key in running.keys() - wanted.keys():
-                    running.pop(key).cancel()
-                for key in wanted.keys() - running.keys():
-                    running[key] = group.create_task(wanted[key]())
-                await self._volumes_changed()
+                jobs.keep(dict(self._work()))
+                await changes.wait()
 
-    def _work(self) -> Iterator[tuple[object, _Work]]:
+    def _work(self) -> Iterator[tuple[object, Job]]:
         for volume in self._store.snapshot.volumes.values():
             if is_moving(volume):
                 yield volume.move.id, partial(self._move, volume.move.id)
@@ -99,12 +98,6 @@ class VolumeMover:
                 yield volume.removal.id, VolumeRemover(self._store, self._nodes, self._term, volume).run
             for one in volume.leftovers:
                 yield (volume.id, one.node_id, one.copy_id), partial(self._discard, volume.id, one.node_id)
-
-    async def _volumes_changed(self) -> None:
-        with suppress(TooOldError):
-            async for batches in self._store.follow(self._store.snapshot.index):
-                if any(event.kind == VOLUME.number for batch in batches for event in batch.events):
-                    return
 
     # Moves
 
@@ -279,18 +272,13 @@ class VolumeMover:
     async def _answers(self, node_id: str, method: str, request: Message, answer: type[M]) -> AsyncGenerator[M]:
         """A node's answers.  A missing one is an UnavailableError if it is worth asking again; else see `_FINAL`."""
         self._require_up(node_id)
-        node = self._store.snapshot.name_of_node(node_id)
+        node = NodeLine(self._store.snapshot, self._nodes, node_id, _CALL_TIMEOUT_S)
         try:
-            async with aclosing(self._nodes.call(node_id, method, serialized(request))) as answers:
-                while True:
-                    async with asyncio.timeout(_CALL_TIMEOUT_S):
-                        raw = await anext(answers)
-                    yield answer.FromString(raw)
+            async with aclosing(node.answers(method, request, answer)) as answers:
+                async for received in answers:
+                    yield received
         except StatusError as error:
-            said = str(error).replace("--node NODE ", f"--node {node} ")  # a worker does not know its node's name
-            raise _FINAL.get(error.code, UnavailableError)(f"Node {node}: {said}") from error
-        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
-            raise UnavailableError(f"Node {node} gives no valid answer.") from error
+            raise _FINAL.get(error.code, UnavailableError)(str(error)) from error
 
     def _is_down(self, node_id: str) -> bool:
         return node_id in self._store.snapshot.nodes and self._store.snapshot.node_is_gone(node_id)

@@ -5,10 +5,8 @@ Each step may be repeated, and its outcome is committed.  So a new leader contin
 
 import asyncio
 from collections.abc import Callable
-from contextlib import aclosing
 from functools import partial
 
-from google.protobuf.message import DecodeError
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.ids import new_id, short_id
 from swarm_api.kinds import name_of
@@ -18,9 +16,9 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.volume_removal import clear_node, give_up, holders, skip_node, successor
 from swarm_manager.core.state.objects import copy_of, is_live
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, UnavailableError
-from swarm_manager.rpc.status import StatusError
+from swarm_manager.leader.jobs import NodeLine
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
@@ -85,14 +83,9 @@ class VolumeRemover:
         request = EraseVolumeRequest(
             volume=name_of(volume), keep_folder=not (volume.data or volume.removal.keeps_volume)
         )
-        call = self._nodes.call(node_id, "EraseVolume", serialized(request))
-        try:
-            async with asyncio.timeout(_CALL_TIMEOUT_S), aclosing(call) as answers:
-                return EraseVolumeResponse.FromString(await anext(answers)).held_by
-        except StatusError as error:
-            raise UnavailableError(f"Node {view.name_of_node(node_id)}: {error}") from error
-        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
-            raise UnavailableError(f"Node {view.name_of_node(node_id)} gives no valid answer.") from error
+        node = NodeLine(view, self._nodes, node_id, _CALL_TIMEOUT_S)
+        erased = await node.ask("EraseVolume", request, EraseVolumeResponse)
+        return erased.held_by
 
     def _volume(self) -> Volume | None:
         volume = self._store.snapshot.volumes.get(self._volume_id)

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
     AcceptBackupRequest,
+    CancelBackupsRequest,
+    CancelBackupsResponse,
     ListBackupsRequest,
     ListBackupsResponse,
     RunBackupsRequest,
@@ -38,6 +40,11 @@ class Backups:
         """Let a doubtful backup count as good, by default the latest. Return it with the doubts that it had."""
         request = AcceptBackupRequest(volume=volume, snapshot_id=snapshot_id, request_id=new_id())
         return self._connection.call_on(lambda channel: BackupsStub(channel).AcceptBackup, request).record
+
+    def cancel(self, volumes: Sequence[str]) -> CancelBackupsResponse:
+        """End the backups, restores and test restores of these volumes and folders."""
+        request = CancelBackupsRequest(volumes=volumes, request_id=new_id())
+        return self._connection.call_on(lambda channel: BackupsStub(channel).CancelBackups, request)
 
     def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
         """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""

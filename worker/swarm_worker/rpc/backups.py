@@ -100,7 +100,9 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
             with explained(request.volume, "backed up"):
                 async with self._at_rest(request):
                     await (self._send_dump(request.dump, restic) if is_dump else self._send_files(request, restic))
+                    together = [await self._store(other, meter) for other in request.together]
             snapshot = await commit(restic)
+        snapshot.together.extend(together)
         snapshot.is_dump = is_dump
         return snapshot
 

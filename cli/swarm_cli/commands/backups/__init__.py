@@ -2,6 +2,7 @@
 
 import click
 
+from swarm_cli.commands.backups.cancel import cancel
 from swarm_cli.commands.backups.restore import restore, verify
 from swarm_cli.commands.backups.show import ls
 from swarm_cli.commands.backups.take import default, run
@@ -12,6 +13,7 @@ def backups() -> None:
     """Manage the backups of volumes and data folders."""
 
 
+backups.add_command(cancel)
 backups.add_command(default)
 backups.add_command(ls)
 backups.add_command(restore)

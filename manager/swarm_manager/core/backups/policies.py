@@ -20,6 +20,7 @@ from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
 from swarm_manager.core.schedule.folders import folder_user
+from swarm_manager.core.schedule.volume_work import is_restoring as is_restoring
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -80,11 +81,6 @@ def series_named(view: View, name: str) -> list[BackupSeries]:
     """Return the series of all copies of a volume or folder."""
     named = (series for series in view.backup_series.values() if name_of(series) == name)
     return sorted(named, key=lambda series: (series.spec.node_name, series.id))
-
-
-def is_restoring(series: BackupSeries) -> bool:
-    """Say whether a restore from the series is under way."""
-    return bool(series.restore.id) and not series.restore.ended_s
 
 
 def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:

@@ -12,25 +12,27 @@ Theory of operation
 
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from shlex import quote
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.kinds import SERVICE, VOLUME, is_removed, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Volume
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
-from swarm_api.states import has_options, is_folder, is_moving
+from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
 from swarm_manager.core.orchestrate.lost_copies import restored
 from swarm_manager.core.schedule.copies import Copy, copy_on, note_given_up, place_of
+from swarm_manager.core.schedule.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
-STOP_REASON = "restore"
+STOP_REASON = Work.RESTORE
 
 
 def record_at(view: View, series: BackupSeries, at_s: int = 0) -> BackupRecord:
@@ -48,8 +50,8 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
     """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
     series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
     record, was_lost = record_at(view, series, at_s), bool(copy.node_id) and is_away(view, copy)
-    if series.HasField("run") and not was_lost:
-        raise RestoreError(f"A backup of {name_of(series)} is under way; wait for its end.")
+    if why := why_held(view, covered.volume, [asked.node_id]):
+        raise RestoreError(why)
     if copy.node_id not in ("", asked.node_id) and not was_lost:
         raise RestoreError(f"{name} is on {place_of(view, copy)}; restore it there, or under a new name.")
     restore = series.restore
@@ -71,7 +73,9 @@ def refuse_second(group: Sequence[Covered]) -> None:
     """Raise RestoreError if one of the copies is being restored."""
     for covered in group:
         if covered.series and is_restoring(covered.series):
-            raise RestoreError(f"A restore of {name_of(covered.series)} is under way; wait for its end.")
+            name = name_of(covered.series)
+            cancel = f"swarm-cli backups cancel {quote(name)}"
+            raise RestoreError(f"A restore of {name} is under way; wait, or end that with '{cancel}'.")
 
 
 def _require_loader(view: View, covered: Covered) -> None:
@@ -91,8 +95,8 @@ def check(view: View, restore: BackupRestore) -> None:
         raise RestoreError("The cluster's state was restored meanwhile; look at the data before you restore again.")
     if view.node_is_gone(restore.node_id):
         raise RestoreError(f"Node {view.name_of_node(restore.node_id)} went down during the restore; restore again.")
-    if is_moving(volume) or is_removed(volume):
-        raise RestoreError(f"Volume {name} is being moved or deleted; restore it after that.")
+    if work_on(view, volume) in (Work.MOVE, Work.REMOVAL):  # a leader of an earlier release may have let it begin
+        raise RestoreError(why_held(view, volume))
     if has_options(volume):
         raise RestoreError(f"Volume {name} has a driver or options; restore it under a new name.")
     if restore.phase == BackupRestore.PHASE_LOADING or restore.source_node_id == restore.node_id:
@@ -159,14 +163,5 @@ def nodes_given_up(view: View, now: Timestamp) -> Iterator[Node]:
 
 def with_stops(view: View) -> Iterator[Volume]:
     """Yield the volumes that change so that just the data which restores write are closed to tasks."""
-    stopped: dict[str, dict[str, str]] = {}
-    for restore in filter(stops_tasks, (series.restore for series in view.backup_series.values())):
-        stopped.setdefault(restore.volume, {})[restore.node_id] = STOP_REASON
-    for volume in view.volumes.values():
-        wanted = {node_id: reason for node_id, reason in volume.stopped_for.items() if reason != STOP_REASON}
-        wanted |= stopped.get(name_of(volume), {})
-        if wanted != dict(volume.stopped_for):
-            changed = copy_of(volume)
-            changed.stopped_for.clear()
-            changed.stopped_for.update(wanted)
-            yield changed
+    restores = filter(stops_tasks, (series.restore for series in view.backup_series.values()))
+    return stopped_for(view, Work.RESTORE, {(restore.volume, restore.node_id) for restore in restores})

@@ -9,11 +9,12 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
-from swarm_api.states import is_folder, is_moving
+from swarm_api.states import is_folder
 
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.timing import kept_ids
 from swarm_manager.core.schedule.copies import BLOCKED, place_of
+from swarm_manager.core.schedule.volume_work import Work, why_held
 from swarm_manager.core.schedule.volumes import local_data
 from swarm_manager.core.schedule.ways_out import restore_recorded
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
@@ -46,10 +47,8 @@ def obstacles(view: View, covered: Covered) -> Iterator[str]:
     if covered.copy.state in BLOCKED:
         restore = restore_recorded(view, covered.volume, covered.copy) or "restore them"
         yield f"Node {node} no longer has the data; {restore}."
-    if is_moving(covered.volume):
-        yield "The volume is being moved; wait for the end of that."
-    if covered.series is not None and is_restoring(covered.series):
-        yield "A restore is under way; wait for its end."
+    if why := why_held(view, covered.volume, [covered.copy.node_id], besides=Work.BACKUP):
+        yield why
 
 
 def tasks_with(view: View, name: str, node_id: str) -> list[Task]:

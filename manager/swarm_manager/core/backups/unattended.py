@@ -86,6 +86,13 @@ def due_test(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, z
     return []
 
 
+def end_test(series: BackupSeries, now_s: int, why: str = "") -> None:
+    """End the test; with a reason, as failed."""
+    series.test.id = ""
+    series.test.ended_s = now_s
+    series.test.error = why
+
+
 def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:
     """Return the series with a test of its latest backup."""
     changed = copy_of(series)

@@ -18,8 +18,9 @@ from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.orchestrate.stop_order import is_ending
+from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, note_given_up
+from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, is_usable, note_given_up
 from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
@@ -45,6 +46,20 @@ def holders(view: View, volume: Volume, node_id: str) -> list[Task]:
     if is_folder(volume):
         return [task for task in placed if name_of(volume) in map(data_folder, task.spec.container.mounts)]
     return [task for task in placed if name_of(volume) in volumes_of(view, task)]
+
+
+def returning(view: View, volume: Volume, node_id: str) -> list[Task]:
+    """Return the tasks that are about to get the node's copy, such as those that a backup or restore has held back."""
+    copy = copy_on(volume, node_id)
+    if copy is None or not is_usable(view, copy) or view.facts[node_id].refusal:
+        return []
+    node = view.nodes[node_id]
+    return [
+        task
+        for service, next_task in next_tasks(view, [volume], node)
+        for task in view.tasks_of_service(service.id).values()
+        if task.slot == next_task.slot and not is_assigned(task) and not why_unfit(view, task, node)
+    ]
 
 
 def clear_node(volume: Volume, node_id: str) -> None:

@@ -1,0 +1,77 @@
+"""Backups of one moment: data that a service mounts together under `stop` or `pause` are stored and kept together."""
+
+from collections.abc import Iterator, Sequence
+
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.node_backups_pb2 import StoreSnapshotRequest
+from swarm_api.releases import Release, cluster_version
+from swarm_api.specs_pb2 import ServiceSpec
+
+from swarm_manager.core.backups.policies import Covered, with_defaults
+from swarm_manager.core.backups.restore_places import mounted_together
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def taken_together(view: View, copies: Sequence[Covered]) -> list[list[Covered]]:
+    """Group the copies that are backed up while the same tasks rest. Each other copy is a group of its own."""
+    can_join = cluster_version(view.cluster) >= Release(0, 4)
+    resting = []
+    alone = []
+    for covered in copies:
+        if can_join and covered.policy and covered.policy.consistency:
+            resting.append(covered)
+        else:
+            alone.append([covered])
+    return alone + mounted_together(resting)
+
+
+def join_runs(group: Sequence[BackupSeries]) -> None:
+    """Make one moment of runs that have just been asked for."""
+    if len(group) > 1:
+        for series in group:
+            series.run.moment_id = group[0].run.id
+
+
+def job_id(series: BackupSeries) -> str:
+    """Return what the runs of one moment share; it is empty for a series without a run."""
+    return series.run.moment_id or series.run.id
+
+
+def in_one_pause(requests: Sequence[StoreSnapshotRequest]) -> StoreSnapshotRequest:
+    """Join the requests for a node, so that no task continues between them. A hook that several have runs once."""
+    joined = copy_of(requests[0])
+    for request in map(copy_of, requests[1:]):
+        for field in ("before", "after", "pause_task_ids"):
+            known = getattr(joined, field)
+            known.extend([item for item in getattr(request, field) if item not in known])
+            del getattr(request, field)[:]
+        joined.together.append(request)
+    return joined
+
+
+def keep_whole_moments(view: View, group: Sequence[BackupSeries]) -> None:
+    """Take back what has expired since `view` if another of these series keeps its backup of the same moment."""
+    kept = {record.moment_id for series in group for record in series.records} - {""}
+    for series in group:
+        needed = [record for record in view.backup_series[series.id].records if record.moment_id in kept]
+        for record in needed:
+            if record in series.expired:
+                series.expired.remove(record)
+                series.records.insert(_place_of(record, series), record)
+
+
+def moment_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
+    """Warn if data that are backed up together have different schedules."""
+    policies = {backup.path: with_defaults(view, backup.policy) for backup in spec.backups}
+    resting = {path: policy for path, policy in policies.items() if policy.consistency and not policy.disabled}
+    if len({(policy.schedule, policy.time_zone) for policy in resting.values()}) > 1:
+        yield (
+            f"{' and '.join(sorted(resting))} in service {spec.annotations.name} are backed up together whenever one "
+            "of them is due, and 'last' in 'keep' counts all those backups; give them the same schedule."
+        )
+
+
+def _place_of(record: BackupRecord, series: BackupSeries) -> int:
+    """Return the record's index by its age. The latest one stays the last, also within one second."""
+    return sum(other.taken_s <= record.taken_s for other in series.records[:-1])

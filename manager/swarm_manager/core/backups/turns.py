@@ -1,0 +1,53 @@
+"""Which of the backups that were asked for run now. Several do, so that one that hangs holds up no other."""
+
+from collections.abc import Collection, Sequence
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.specs_pb2 import BackupPolicy
+
+from swarm_manager.core.backups.moments import job_id
+from swarm_manager.core.state.snapshot import View
+
+# Both count for each target, so that a target that hangs holds up no backup to another.
+_AT_ONCE = 8  # each may run restic on the leader
+_AT_ONCE_ON_A_NODE = 3
+
+Group = Sequence[BackupSeries]
+
+
+def backups_to_run(view: View, running: Collection[str], locked: Collection[str]) -> dict[str, Group]:
+    """Return the series of each job by its id. `locked` has the ids of series whose repository is in other use."""
+    asked: dict[str, list[BackupSeries]] = {}
+    for series in sorted(filter(job_id, view.backup_series.values()), key=name_of):
+        asked.setdefault(job_id(series), []).append(series)
+    chosen: dict[str, Group] = {key: group for key, group in asked.items() if key in running}
+    # A dump goes first, as its task would take a while to be ready after a stop.
+    for group in sorted(asked.values(), key=lambda group: (group[0].run.asked_s, _stops(group))):
+        if not any(series.id in locked for series in group) and _has_room(group, chosen.values()):
+            chosen[job_id(group[0])] = group
+    return chosen
+
+
+def _has_room(group: Group, others: Collection[Group]) -> bool:
+    target = group[0].run.policy.target
+    on_node = [other for other in others if other[0].spec.node_id == group[0].spec.node_id]
+    return (
+        sum(other[0].run.policy.target == target for other in others) < _AT_ONCE
+        and sum(other[0].run.policy.target == target for other in on_node) < _AT_ONCE_ON_A_NODE
+        and not any(_disturbs(group, other) or _disturbs(other, group) for other in on_node)
+    )
+
+
+def _disturbs(group: Group, other: Group) -> bool:
+    """Say whether the first backup stops a task in which the second runs commands, or which it pauses."""
+    stopped = {user for series in group for user in series.spec.users} if _stops(group) else set()
+    return any(_needs_task(series.run.policy) and stopped.intersection(series.spec.users) for series in other)
+
+
+def _stops(group: Group) -> bool:
+    return any(series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP for series in group)
+
+
+def _needs_task(policy: BackupPolicy) -> bool:
+    return bool(policy.consistency or policy.dump.command or policy.before.command or policy.after.command)
