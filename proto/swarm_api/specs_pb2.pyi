@@ -1140,6 +1140,29 @@ class BackupPolicy(_message.Message):
     CONSISTENCY_PAUSE: BackupPolicy.Consistency.ValueType  # 1
     CONSISTENCY_STOP: BackupPolicy.Consistency.ValueType  # 2
 
+    class _Database:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _DatabaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[BackupPolicy._Database.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        DATABASE_UNSPECIFIED: BackupPolicy._Database.ValueType  # 0
+        DATABASE_POSTGRES: BackupPolicy._Database.ValueType  # 1
+        DATABASE_MYSQL: BackupPolicy._Database.ValueType  # 2
+        """also MariaDB"""
+        DATABASE_REDIS: BackupPolicy._Database.ValueType  # 3
+        """also Valkey"""
+
+    class Database(_Database, metaclass=_DatabaseEnumTypeWrapper):
+        """A server for which the managers know the commands."""
+
+    DATABASE_UNSPECIFIED: BackupPolicy.Database.ValueType  # 0
+    DATABASE_POSTGRES: BackupPolicy.Database.ValueType  # 1
+    DATABASE_MYSQL: BackupPolicy.Database.ValueType  # 2
+    """also MariaDB"""
+    DATABASE_REDIS: BackupPolicy.Database.ValueType  # 3
+    """also Valkey"""
+
     DISABLED_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
     SCHEDULE_FIELD_NUMBER: _builtins.int
@@ -1153,6 +1176,7 @@ class BackupPolicy(_message.Message):
     TEST_SCHEDULE_FIELD_NUMBER: _builtins.int
     RESTORE_AFTER_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1165,6 +1189,8 @@ class BackupPolicy(_message.Message):
     """not with `dump`"""
     test_schedule: _builtins.str
     """of test restores; empty: none"""
+    database: Global___BackupPolicy.Database.ValueType
+    """in place of `dump` and `load`"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1209,10 +1235,11 @@ class BackupPolicy(_message.Message):
         test_schedule: _builtins.str = ...,
         restore_after: _duration_pb2.Duration | None = ...,
         timeout: _duration_pb2.Duration | None = ...,
+        database: Global___BackupPolicy.Database.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
