@@ -74,6 +74,7 @@ class ListBackupsResponse(_message.Message):
 
     BACKUPS_FIELD_NUMBER: _builtins.int
     TARGET_NAMES_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupStatus]:
         """one for each series"""
@@ -82,15 +83,20 @@ class ListBackupsResponse(_message.Message):
     def target_names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """by id"""
 
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageBackup]:
+        """that the caller's services need and no registry has; one for each target"""
+
     def __init__(
         self,
         *,
         backups: _abc.Iterable[Global___BackupStatus] | None = ...,
         target_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        images: _abc.Iterable[Global___ImageBackup] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "target_names", b"target_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "images", b"images", "target_names", b"target_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -105,11 +111,17 @@ class BackupStatus(_message.Message):
     SERIES_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
     NEXT_S_FIELD_NUMBER: _builtins.int
+    AWAITS_STATE_FIELD_NUMBER: _builtins.int
+    STATE_WARNING_FIELD_NUMBER: _builtins.int
     VERDICT_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     LAST_GOOD_FIELD_NUMBER: _builtins.int
     next_s: _builtins.int
     """when the next is due; 0: never"""
+    awaits_state: _builtins.bool
+    """the target's copy of the cluster's state is about to learn of the latest backup"""
+    state_warning: _builtins.str
+    """says that this has failed"""
     @_builtins.property
     def series(self) -> _backup_state_pb2.BackupSeries:
         """without the commands of its run"""
@@ -136,13 +148,15 @@ class BackupStatus(_message.Message):
         series: _backup_state_pb2.BackupSeries | None = ...,
         policy: _specs_pb2.BackupPolicy | None = ...,
         next_s: _builtins.int = ...,
+        awaits_state: _builtins.bool = ...,
+        state_warning: _builtins.str = ...,
         verdict: _overview_pb2.Judgement | None = ...,
         remedy: _types_pb2.Remedy | None = ...,
         last_good: _backup_state_pb2.BackupRecord | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_good", b"last_good", "policy", b"policy", "remedy", b"remedy", "series", b"series", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_good", b"last_good", "next_s", b"next_s", "policy", b"policy", "remedy", b"remedy", "series", b"series", "verdict", b"verdict"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_state", b"awaits_state", "last_good", b"last_good", "next_s", b"next_s", "policy", b"policy", "remedy", b"remedy", "series", b"series", "state_warning", b"state_warning", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -253,6 +267,40 @@ class CancelBackupsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CancelBackupsResponse: _TypeAlias = CancelBackupsResponse  # noqa: Y015
+
+@_typing.final
+class ImageBackup(_message.Message):
+    """Whether an image would come back with the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    IS_UNDER_WAY_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """as nodes call it"""
+    target: _builtins.str
+    """its name"""
+    is_under_way: _builtins.bool
+    """it is not there yet, and nothing has failed"""
+    warning: _builtins.str
+    """a sentence; empty: it is there"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        target: _builtins.str = ...,
+        is_under_way: _builtins.bool = ...,
+        warning: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_under_way", b"is_under_way", "name", b"name", "target", b"target", "warning", b"warning"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageBackup: _TypeAlias = ImageBackup  # noqa: Y015
 
 @_typing.final
 class RunBackupsRequest(_message.Message):
