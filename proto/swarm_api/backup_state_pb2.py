@@ -23,29 +23,30 @@ _sym_db = _symbol_database.Default()
 
 
 from swarm_api import backup_restore_state_pb2 as swarm__api_dot_backup__restore__state__pb2
+from swarm_api import backup_target_state_pb2 as swarm__api_dot_backup__target__state__pb2
 from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/backup_state.proto\x12\x08swarm.v1\x1a$swarm_api/backup_restore_state.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\x9d\x03\n\x0c\x42\x61\x63kupSeries\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.BackupSeriesSpec\x12\'\n\x07records\x18\x04 \x03(\x0b\x32\x16.swarm.v1.BackupRecord\x12 \n\x03run\x18\x05 \x01(\x0b\x32\x13.swarm.v1.BackupRun\x12%\n\x04last\x18\x06 \x01(\x0b\x32\x17.swarm.v1.BackupOutcome\x12(\n\x07restore\x18\x07 \x01(\x0b\x32\x17.swarm.v1.BackupRestore\x12\"\n\x04test\x18\x08 \x01(\x0b\x32\x14.swarm.v1.BackupTest\x12\x0f\n\x07since_s\x18\t \x01(\x03\x12\'\n\x07\x65xpired\x18\n \x03(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x13\n\x0bprune_error\x18\x0b \x01(\t\x12*\n\x08\x62\x61seline\x18( \x01(\x0b\x32\x18.swarm.v1.BackupBaseline\"\x94\x01\n\x10\x42\x61\x63kupSeriesSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\r\n\x05users\x18\x04 \x03(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x12\n\nrepository\x18\x06 \x01(\t\"\xab\x02\n\x0c\x42\x61\x63kupRecord\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\x12\x11\n\ttarget_id\x18\x02 \x01(\t\x12\x0f\n\x07taken_s\x18\x03 \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x06 \x01(\x04\x12\x0f\n\x07is_dump\x18\x07 \x01(\x08\x12\x11\n\tnode_name\x18\x08 \x01(\t\x12\x0e\n\x06\x64oubts\x18( \x03(\t\x12 \n\x04\x63opy\x18) \x01(\x0b\x32\x12.swarm.v1.CopyMark\x12\x15\n\rchanged_files\x18* \x01(\x04\x12\x16\n\x0evanished_files\x18+ \x01(\x04\x12\x10\n\x08warnings\x18, \x03(\t\x12\x11\n\tmoment_id\x18- \x01(\t\"*\n\x08\x43opyMark\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\ncreated_ns\x18\x02 \x01(\x03\"x\n\x0e\x42\x61\x63kupBaseline\x12 \n\x04\x63opy\x18\x01 \x01(\x0b\x32\x12.swarm.v1.CopyMark\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrestore_id\x18\x03 \x01(\t\x12\x1b\n\x13settled_snapshot_id\x18\x04 \x01(\t\"\x86\x01\n\tBackupRun\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61sked_s\x18\x02 \x01(\x03\x12&\n\x06policy\x18\x03 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\r\x12\x11\n\tmoment_id\x18\x06 \x01(\t\"Q\n\rBackupOutcome\x12\x0e\n\x06run_id\x18\x01 \x01(\t\x12\x0f\n\x07\x65nded_s\x18\x02 \x01(\x03\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x04 \x01(\rb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/backup_state.proto\x12\x08swarm.v1\x1a$swarm_api/backup_restore_state.proto\x1a#swarm_api/backup_target_state.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\x83\x04\n\x0c\x42\x61\x63kupSeries\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.BackupSeriesSpec\x12\'\n\x07records\x18\x04 \x03(\x0b\x32\x16.swarm.v1.BackupRecord\x12 \n\x03run\x18\x05 \x01(\x0b\x32\x13.swarm.v1.BackupRun\x12%\n\x04last\x18\x06 \x01(\x0b\x32\x17.swarm.v1.BackupOutcome\x12(\n\x07restore\x18\x07 \x01(\x0b\x32\x17.swarm.v1.BackupRestore\x12\"\n\x04test\x18\x08 \x01(\x0b\x32\x14.swarm.v1.BackupTest\x12\x0f\n\x07since_s\x18\t \x01(\x03\x12\'\n\x07\x65xpired\x18\n \x03(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x13\n\x0bprune_error\x18\x0b \x01(\t\x12*\n\x08\x62\x61seline\x18( \x01(\x0b\x32\x18.swarm.v1.BackupBaseline\x12(\n\x05\x63heck\x18P \x01(\x0b\x32\x19.swarm.v1.RepositoryCheck\x12$\n\x04lost\x18Q \x03(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x14\n\x0cpruning_host\x18R \x01(\t\"\x94\x01\n\x10\x42\x61\x63kupSeriesSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\r\n\x05users\x18\x04 \x03(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x12\n\nrepository\x18\x06 \x01(\t\"\xab\x02\n\x0c\x42\x61\x63kupRecord\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\x12\x11\n\ttarget_id\x18\x02 \x01(\t\x12\x0f\n\x07taken_s\x18\x03 \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x06 \x01(\x04\x12\x0f\n\x07is_dump\x18\x07 \x01(\x08\x12\x11\n\tnode_name\x18\x08 \x01(\t\x12\x0e\n\x06\x64oubts\x18( \x03(\t\x12 \n\x04\x63opy\x18) \x01(\x0b\x32\x12.swarm.v1.CopyMark\x12\x15\n\rchanged_files\x18* \x01(\x04\x12\x16\n\x0evanished_files\x18+ \x01(\x04\x12\x10\n\x08warnings\x18, \x03(\t\x12\x11\n\tmoment_id\x18- \x01(\t\"*\n\x08\x43opyMark\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\ncreated_ns\x18\x02 \x01(\x03\"x\n\x0e\x42\x61\x63kupBaseline\x12 \n\x04\x63opy\x18\x01 \x01(\x0b\x32\x12.swarm.v1.CopyMark\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrestore_id\x18\x03 \x01(\t\x12\x1b\n\x13settled_snapshot_id\x18\x04 \x01(\t\"\x86\x01\n\tBackupRun\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61sked_s\x18\x02 \x01(\x03\x12&\n\x06policy\x18\x03 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\r\x12\x11\n\tmoment_id\x18\x06 \x01(\t\"Q\n\rBackupOutcome\x12\x0e\n\x06run_id\x18\x01 \x01(\t\x12\x0f\n\x07\x65nded_s\x18\x02 \x01(\x03\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x04 \x01(\rb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.backup_state_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_BACKUPSERIES']._serialized_start=127
-  _globals['_BACKUPSERIES']._serialized_end=540
-  _globals['_BACKUPSERIESSPEC']._serialized_start=543
-  _globals['_BACKUPSERIESSPEC']._serialized_end=691
-  _globals['_BACKUPRECORD']._serialized_start=694
-  _globals['_BACKUPRECORD']._serialized_end=993
-  _globals['_COPYMARK']._serialized_start=995
-  _globals['_COPYMARK']._serialized_end=1037
-  _globals['_BACKUPBASELINE']._serialized_start=1039
-  _globals['_BACKUPBASELINE']._serialized_end=1159
-  _globals['_BACKUPRUN']._serialized_start=1162
-  _globals['_BACKUPRUN']._serialized_end=1296
-  _globals['_BACKUPOUTCOME']._serialized_start=1298
-  _globals['_BACKUPOUTCOME']._serialized_end=1379
+  _globals['_BACKUPSERIES']._serialized_start=164
+  _globals['_BACKUPSERIES']._serialized_end=679
+  _globals['_BACKUPSERIESSPEC']._serialized_start=682
+  _globals['_BACKUPSERIESSPEC']._serialized_end=830
+  _globals['_BACKUPRECORD']._serialized_start=833
+  _globals['_BACKUPRECORD']._serialized_end=1132
+  _globals['_COPYMARK']._serialized_start=1134
+  _globals['_COPYMARK']._serialized_end=1176
+  _globals['_BACKUPBASELINE']._serialized_start=1178
+  _globals['_BACKUPBASELINE']._serialized_end=1298
+  _globals['_BACKUPRUN']._serialized_start=1301
+  _globals['_BACKUPRUN']._serialized_end=1435
+  _globals['_BACKUPOUTCOME']._serialized_start=1437
+  _globals['_BACKUPOUTCOME']._serialized_end=1518
 # @@protoc_insertion_point(module_scope)

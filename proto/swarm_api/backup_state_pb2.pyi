@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from swarm_api import backup_restore_state_pb2 as _backup_restore_state_pb2
+from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -39,12 +40,17 @@ class BackupSeries(_message.Message):
     EXPIRED_FIELD_NUMBER: _builtins.int
     PRUNE_ERROR_FIELD_NUMBER: _builtins.int
     BASELINE_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
+    LOST_FIELD_NUMBER: _builtins.int
+    PRUNING_HOST_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     since_s: _builtins.int
     """when the series began"""
     prune_error: _builtins.str
     """why they are still there"""
+    pruning_host: _builtins.str
+    """the machine that is deleting from the repository, and has locked it"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -81,6 +87,14 @@ class BackupSeries(_message.Message):
     def baseline(self) -> Global___BackupBaseline:
         """what the next backup is compared with"""
 
+    @_builtins.property
+    def check(self) -> _backup_target_state_pb2.RepositoryCheck:
+        """the latest; nothing is deleted while it has an error"""
+
+    @_builtins.property
+    def lost(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupRecord]:
+        """missing or damaged in their targets; they return if a check finds them whole"""
+
     def __init__(
         self,
         *,
@@ -96,10 +110,13 @@ class BackupSeries(_message.Message):
         expired: _abc.Iterable[Global___BackupRecord] | None = ...,
         prune_error: _builtins.str = ...,
         baseline: Global___BackupBaseline | None = ...,
+        check: _backup_target_state_pb2.RepositoryCheck | None = ...,
+        lost: _abc.Iterable[Global___BackupRecord] | None = ...,
+        pruning_host: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "last", b"last", "meta", b"meta", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "check", b"check", "last", b"last", "meta", b"meta", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "expired", b"expired", "id", b"id", "last", b"last", "meta", b"meta", "prune_error", b"prune_error", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "check", b"check", "expired", b"expired", "id", b"id", "last", b"last", "lost", b"lost", "meta", b"meta", "prune_error", b"prune_error", "pruning_host", b"pruning_host", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

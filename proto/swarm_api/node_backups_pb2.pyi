@@ -99,11 +99,14 @@ class ResticRepository(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
+    READ_ONLY_FIELD_NUMBER: _builtins.int
     folder: _builtins.str
     """an absolute path on the machine that runs restic"""
     path: _builtins.str
     """of the repository, below the target"""
     password: _builtins.str
+    read_only: _builtins.bool
+    """no command may write to it, not even a lock"""
     @_builtins.property
     def s3(self) -> Global___ResticRepository.S3: ...
     @_builtins.property
@@ -116,10 +119,11 @@ class ResticRepository(_message.Message):
         folder: _builtins.str = ...,
         path: _builtins.str = ...,
         password: _builtins.str = ...,
+        read_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "s3", b"s3", "sftp", b"sftp", "target", b"target"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "password", b"password", "path", b"path", "s3", b"s3", "sftp", b"sftp", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "password", b"password", "path", b"path", "read_only", b"read_only", "s3", b"s3", "sftp", b"sftp", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_target: _TypeAlias = _typing.Literal["s3", "sftp", "folder"]  # noqa: Y015
     _WhichOneofArgType_target: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
