@@ -15,7 +15,12 @@ from swarm_manager.control.permitted import visible
 from swarm_manager.control.references import members_of
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.findings import Findings, Survey
-from swarm_manager.core.mounts.folder_places import folder_record, folders_out_of_reach, place_folders
+from swarm_manager.core.mounts.folder_places import (
+    folder_record,
+    folders_out_of_reach,
+    place_folders,
+    ties_out_of_reach,
+)
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
@@ -24,7 +29,10 @@ from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.releases import admitted_spec
+from swarm_manager.core.schedule.copies import copy_on
+from swarm_manager.core.schedule.folder_ties import untie
 from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.auth import method
@@ -98,8 +106,26 @@ class MountReview:
         if self._survey is not None:
             for path, places in place_folders(self._before, after, services, self._survey, self._findings).items():
                 records[path] = folder_record(after, path, places, changes.now)
+        for service in services:
+            _untie_excluded(self._before, service, records)
         for record in records.values():
             _store(after, changes, without_services(record, names.intersection(record.left_by)))
+
+
+def _untie_excluded(view: View, service: Service, records: dict[str, Volume]) -> None:
+    """Free the service from the folders that its new constraints exclude. The changed ones are added to `records`."""
+    for path, node_id in ties_out_of_reach(view, service):
+        record = records.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
+        if (copy := copy_on(record, node_id)) is not None:
+            untie(record, copy, name_of(service))
+
+
+def leave_folders(view: View, changes: ChangeSetBuilder, service: Service) -> None:
+    """Let an updated service follow its new constraints, once `review_update` has accepted them."""
+    records: dict[str, Volume] = {}
+    _untie_excluded(view, service, records)
+    for record in records.values():
+        _store(view, changes, record)
 
 
 def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:
@@ -128,10 +154,15 @@ def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey
             old = in_use
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
     out_of_reach = folders_out_of_reach(view, service) if survey is None else ()
+    left = (
+        f"Service {name_of(service)} may no longer run on {view.name_of_node(node_id)}, which has its folder {path}."
+        for path, node_id in ties_out_of_reach(view, service)
+    )
     return [
         *hidden,
         *covered_volumes(view, old, service),
         *out_of_reach,
+        *left,
         *ignored_settings(view, service.spec, survey or {}),
     ]
 

@@ -28,7 +28,7 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.image_notes import record_images
-from swarm_manager.control.mounts import review_update
+from swarm_manager.control.mounts import leave_folders, review_update
 from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
@@ -129,6 +129,7 @@ class ServiceRpcs(PreparingServicer):
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
             warnings = [*prepared.warnings, *review_update(snapshot, request, service, changed)]
+            leave_folders(snapshot, changes, changed)
             warnings += backup_warnings(snapshot, changed.spec)
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])

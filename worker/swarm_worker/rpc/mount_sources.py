@@ -16,7 +16,7 @@ from swarm_api.node_volumes_pb2 import (
     MountSources,
 )
 from swarm_api.spec.host_paths import with_parents
-from swarm_api.types_pb2 import FoundData
+from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, PATH_KIND_SHARED, FoundData
 
 from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
@@ -45,7 +45,7 @@ class MountSourceRpcs(ContainerRpcs):
 
     async def _identify(self, name: str, cluster_id: str) -> FoundData:
         if name.startswith("/"):
-            return await asyncio.get_running_loop().run_in_executor(self._path_threads, identify_folder, name)
+            return await asyncio.get_running_loop().run_in_executor(self._path_threads, _identify_path, name)
         try:
             volume = await volumes.inspect(self._engine, name)
         except NotFoundError:
@@ -56,6 +56,16 @@ class MountSourceRpcs(ContainerRpcs):
     def _path_threads(self) -> ThreadPoolExecutor:
         """A file server that hangs must not use up the threads of other calls."""
         return ThreadPoolExecutor(4, "paths")
+
+
+def _identify_path(path: str) -> FoundData:
+    found = identify_folder(path)
+    if found.id:
+        found.path_kind = PATH_KIND_SHARED if _inspect_paths([path]).shared_paths else PATH_KIND_LOCAL
+        with suppress(OSError):  # a file server may distrust root
+            if not on_machine(path).is_dir():
+                found.path_kind = PATH_KIND_FILE
+    return found
 
 
 def _inspect_paths(paths: Iterable[str]) -> MountSources:

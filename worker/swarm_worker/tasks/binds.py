@@ -42,8 +42,8 @@ def provide_sources(task: Task, hostname: str) -> None:
     for mount in task.spec.container.mounts:
         if mount.type != Mount.TYPE_BIND or on_machine(mount.source).exists():
             continue
-        is_its_node = task.on_only_node or canonical(mount.source) in task.folders_to_make
-        if not (mount.bind_create_source or (mount.bind_create_on_only_node and is_its_node)):
+        is_only_node = mount.bind_create_on_only_node and task.on_only_node
+        if not (mount.bind_create_source or is_only_node or canonical(mount.source) in task.folders_to_make):
             remedy = "create it there, or choose the node with a constraint such as node.hostname==NAME"
             if mount.bind_create_on_only_node and data_folder(mount):
                 remedy = f"deploy the stack again, {remedy}"

@@ -7,21 +7,19 @@ from fnmatch import fnmatchcase
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
+from swarm_api.kinds import BACKUP_TARGET, SERVICE, is_removed, name_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, commands_of
-from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
 from swarm_manager.core.releases import admitted_spec
-from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
+from swarm_manager.core.schedule.copies import Copy, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
-from swarm_manager.core.schedule.folders import folder_user
 from swarm_manager.core.schedule.volume_work import is_restoring as is_restoring
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
 
@@ -29,7 +27,7 @@ from swarm_manager.core.state.snapshot import View
 class Covered:
     """One copy of a volume or folder that can be backed up."""
 
-    volume: Volume  # without an id: a folder of which the state has no record
+    volume: Volume
     copy: Copy
     policy: BackupPolicy | None  # with all defaults; None: no backups are scheduled
     service: str  # the one whose policy it is; empty: no service mounts the copy
@@ -42,7 +40,7 @@ def covered_copies(view: View) -> list[Covered]:
     series_by_name: dict[str, list[BackupSeries]] = defaultdict(list)
     for series in view.backup_series.values():
         series_by_name[name_of(series)].append(series)
-    volumes = {name_of(volume): volume for volume in view.volumes.values()} | _bound_folders(view)
+    volumes = {name_of(volume): volume for volume in view.volumes.values()}
     found: list[Covered] = []
     for name, volume in sorted(volumes.items()):
         if not has_options(volume) and not is_removed(volume):
@@ -92,13 +90,13 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
         (name_of(service), backup.policy)
         for service, mount in mounts
         for backup in service.spec.backups
-        if backup.path == mount.target
+        if canonical(backup.path) == canonical(mount.target)
     ]
     if stated:
         # Of services that disagree, the one that takes the most care decides.
         name, own = min(stated, key=lambda pair: (pair[1].disabled, not commands_of(pair[1]), -pair[1].consistency))
         return Covered(volume, copy, None if own.disabled else with_defaults(view, own), name, series, own.disabled)
-    if is_folder(volume) and all(mount.read_only for _, mount in mounts):
+    if is_folder(volume) and (copy.path_kind == PATH_KIND_FILE or all(mount.read_only for _, mount in mounts)):
         return None
     if not mounts:  # the default must not thin out what a removed service's policy has kept
         return Covered(volume, copy, None, "", series)
@@ -122,21 +120,3 @@ def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
             is_volume and fnmatchcase(name_of(volume), as_pattern(mount.source))
         ):
             yield mount
-
-
-def _bound_folders(view: View) -> dict[str, Volume]:
-    """Return the folders with a policy, with a copy wherever a task has them: one that all nodes have has no record."""
-    folders: dict[str, Volume] = {}
-    services = map(_as_admitted, view.services.values())
-    for service in sorted((service for service in services if service.spec.backups), key=name_of):
-        targets, user = {backup.path for backup in service.spec.backups}, folder_user(name_of(service))
-        paths = {data_folder(mount) for mount in service.spec.task.container.mounts if mount.target in targets}
-        tasks = view.tasks_of_service(service.id).values()
-        node_ids = sorted({task.node_id for task in tasks if is_live(task) and is_assigned(task)})
-        for path in paths - {""}:
-            folder = folders.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
-            folder.spec.annotations.name = path
-            if not any(user in copy.users for copy in folder.data):
-                for node_id in node_ids:
-                    (copy_on(folder, node_id) or folder.data.add(node_id=node_id)).users.append(user)
-    return folders

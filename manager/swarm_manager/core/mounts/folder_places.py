@@ -34,6 +34,7 @@ from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.filters import admits, filters_for
+from swarm_manager.core.schedule.folder_ties import tied_copies, untie
 from swarm_manager.core.schedule.folders import folder_user, recorded_nodes
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
 from swarm_manager.core.schedule.volumes import nodes_with_data
@@ -81,10 +82,25 @@ def folders_out_of_reach(view: View, service: Service) -> Iterator[str]:
             yield f"Service {name} may no longer run on {view.name_of_node(min(nodes))}, which has its folder {path}."
 
 
+def ties_out_of_reach(view: View, service: Service) -> Iterator[tuple[str, str]]:
+    """Yield the path and the node of each folder with backups that the service's new constraints exclude."""
+    old = view.services.get(service.id)
+    if is_on_every_node(service.spec) or (old is not None and old.spec.task.placement == service.spec.task.placement):
+        return
+    rules = NodeRules(service)
+    for path in sorted(set(map(data_folder, service.spec.task.container.mounts))):
+        for tied in tied_copies(view, path, name_of(service)):
+            if tied.node_id in view.nodes and not rules.allow(view.nodes[tied.node_id]):
+                yield path, tied.node_id
+
+
 def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Timestamp) -> Volume:
     """Return the folder's record with these services on these nodes.  A new record has no id."""
     record = copy_of(view.named(VOLUME, path) or Volume())
     record.spec.annotations.name = path
+    for service, nodes in places.items():
+        for left in [data for data in record.data if nodes and data.node_id not in nodes]:
+            untie(record, left, service)
     known = {data.node_id: copy_of(data) for data in record.data}
     users = {data.node_id: set(data.users) - set(map(folder_user, places)) for data in record.data}
     for service, nodes in places.items():
@@ -192,6 +208,7 @@ class _FolderPlacer:
             used.update(folders_to_place(old.spec))
         if not may_have_run(self._before, name):
             used.clear()
+        used.update(path for path in paths if tied_copies(self._view, path, name))
         sources = {path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths}
         held = {path: nodes for path, nodes in sources.items() if nodes is not None}
         return _Member(service, task, paths, admitted, held, frozenset(used))
@@ -202,6 +219,10 @@ class _FolderPlacer:
         own = recorded_nodes(self._view, path, service)
         if shared:
             return None if found == self._answered else found | shared
+        if not own and (tied := tied_copies(self._view, path, service)):
+            own = frozenset(data.node_id for data in tied)
+            if found == self._answered or not own <= found:  # its ties hold it, and make it wait for lost data
+                return None
         if len(own) == 1 and (own <= found | self._silent or not found):
             return own
         recorded = recorded_nodes(self._view, path)

@@ -18,6 +18,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import restart_policy
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import Copy, holds_data, is_lost
+from swarm_manager.core.schedule.folder_ties import holds_slots, tied_slots
 from swarm_manager.core.schedule.folders import recorded_nodes
 from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -127,7 +128,8 @@ def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
 
 def _reaches(view: View, service: Service, volume: Volume, copy: Copy) -> bool:
     """Say whether the service may start where the copy is.  Of a folder, it takes any that is recorded for it."""
-    places = recorded_nodes(view, name_of(volume), name_of(service)) if is_folder(volume) else {copy.node_id}
+    has_choice = is_folder(volume) and not (holds_slots(copy) and tied_slots(copy, name_of(service)))
+    places = recorded_nodes(view, name_of(volume), name_of(service)) if has_choice else {copy.node_id}
     return any(_admits(view.nodes[node_id], service) for node_id in places if node_id in view.nodes)
 
 

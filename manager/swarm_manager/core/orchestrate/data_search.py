@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Volume
-from swarm_api.states import has_engine, is_moving
+from swarm_api.states import has_engine, is_folder, is_moving
 from swarm_api.types_pb2 import FoundData
 
 from swarm_manager.core.orchestrate.found_data import note_found, strays
@@ -15,6 +15,7 @@ from swarm_manager.core.schedule.copies import (
     checks_data,
     copy_on,
 )
+from swarm_manager.core.schedule.folder_ties import is_tied
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -30,7 +31,7 @@ def questions(view: View) -> dict[str, set[str]]:
     by_address = {node.status.address: node for node in nodes}
     asked: dict[str, set[str]] = {node.id: set() for node in nodes}
     for volume in filter(_is_at_rest, view.volumes.values()):
-        node_ids = {copy.node_id for copy in volume.data if _is_in_doubt(copy)}
+        node_ids = {copy.node_id for copy in volume.data if _is_in_doubt(volume, copy)}
         if lost := list(strays(view, volume)):
             first = bisect_left(nodes, min(since for _, since, _ in lost), key=lambda node: ns(node.meta.created_at))
             heirs = [*nodes[first:], *(by_address[address] for *_, address in lost if address in by_address)]
@@ -63,5 +64,6 @@ def _is_at_rest(volume: Volume) -> bool:
     return not is_moving(volume) and not is_removed(volume)
 
 
-def _is_in_doubt(copy: Copy) -> bool:
-    return copy.state in BLOCKED or not copy.id
+def _is_in_doubt(volume: Volume, copy: Copy) -> bool:
+    lacks_kind = is_folder(volume) and is_tied(copy) and not copy.path_kind
+    return copy.state in BLOCKED or not copy.id or lacks_kind

@@ -27,11 +27,13 @@ from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
+from swarm_manager.core.orchestrate.backed_up_folders import bound_folders
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.schedule.copies import BLOCKED
+from swarm_manager.core.schedule.folder_ties import holds_slots
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import is_live, node_ports
@@ -58,8 +60,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(event.id)
         if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
             dirty.add(FREED)  # it may not keep others from its nodes any more
-        if isinstance(event.old, Cluster) and cluster_version(event.old) != cluster_version(view.cluster):
-            dirty.update(view.services)  # the new version has further rules
+        if _changes_rules(event):
+            dirty.update(view.services)
         if view.route_services and _may_make_labels_count(event, view):
             dirty.update(view.route_services)
         if _changes_stop_order(event):
@@ -75,6 +77,14 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if isinstance(event.new, Task):
             dirty.add(event.new.service_id)
     return dirty
+
+
+def _changes_rules(event: Event) -> bool:
+    """Say whether the cluster has a new version, which has further rules, or begins or ends its default backups."""
+    old, new = event.old, event.new
+    if not (isinstance(old, Cluster) and isinstance(new, Cluster)):
+        return False
+    return cluster_version(old) != cluster_version(new) or old.spec.HasField("backup") != new.spec.HasField("backup")
 
 
 def _may_make_labels_count(event: Event, view: View) -> bool:
@@ -94,8 +104,10 @@ def _changes_stop_order(event: Event) -> bool:
 
 def _opened_or_closed(old: Volume, new: Volume) -> frozenset[str]:
     """The nodes whose tasks must release the volume, or that waiting tasks may get or do without now."""
-    before, after = ({(copy.node_id, copy.state in BLOCKED) for copy in volume.data} for volume in (old, new))
-    placed = {node_id for node_id, _ in before ^ after}
+    before, after = (
+        {(copy.node_id, copy.state in BLOCKED, holds_slots(copy)) for copy in volume.data} for volume in (old, new)
+    )
+    placed = {node_id for node_id, *_ in before ^ after}
     return (closed_nodes(old) ^ closed_nodes(new)) | placed
 
 
@@ -126,6 +138,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)
         or wants_moves(view, service)
+        or any(bound_folders(view, service).values())  # its start ties its slot to the node
     )
 
 

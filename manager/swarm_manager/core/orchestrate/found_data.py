@@ -43,10 +43,10 @@ def judge_reports(txn: PlanningTransaction, service_id: str) -> None:
             if expected == expectation(expected.name, copy):  # else the report may be older than the record
                 if found is not None:
                     note_found(txn, volume, task.node_id, found)
-                elif expected.is_new and _has_started(task):  # against the rule, but it may have written
+                elif expected.is_new and has_started(task):  # against the rule, but it may have written
                     _set_present(txn, copy, "")
                 txn.put(OBJECT_KIND_VOLUME, volume)
-            is_right = found.id == copy.id != "" if found else _has_started(task)
+            is_right = found.id == copy.id != "" if found else has_started(task)
             is_of_other_slot = found and expected.is_new and not is_folder(volume) and user_of(task) not in copy.users
             if is_right and not is_of_other_slot and copy.state == Copy.STATE_PRESENT:
                 expected.CopyFrom(expectation(expected.name, copy))
@@ -57,7 +57,7 @@ def awaits_judgement(task: Task) -> bool:
     """Say whether the task's status has news about its data."""
     if not task.data:
         return False
-    return lacks_data(task) or (_has_started(task) and any(data.is_new for data in task.data))
+    return lacks_data(task) or (has_started(task) and any(data.is_new for data in task.data))
 
 
 def lacks_data(task: Task) -> bool:
@@ -68,7 +68,8 @@ def lacks_data(task: Task) -> bool:
     return any((found.name, found.id) not in recorded for found in task.status.data)
 
 
-def _has_started(task: Task) -> bool:
+def has_started(task: Task) -> bool:
+    """Say whether the task's container may have run."""
     return TASK_STATE_STARTING <= task.status.state <= TASK_STATE_COMPLETE or task.status.HasField("running_since")
 
 
@@ -96,6 +97,7 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
     elif copy is not None and copy.state == Copy.STATE_OCCUPIED:
         copy.state = Copy.STATE_PLANNED
     if copy is not None and copy.state == Copy.STATE_PRESENT:
+        copy.path_kind = found.path_kind or copy.path_kind
         forget_given_up(volume, node_id)
 
 

@@ -18,13 +18,11 @@ def lost_data(view: View, task: Task) -> str:
         if is_local(mount):
             needed = needed_copies(view, task, mount)
             usable = [copy for name, copy in needed if can_mount(view, task, name, copy)]
-            if not task.slot:  # it cannot go to another node
-                usable = [
-                    copy for copy in usable if copy.node_id == task.node_id or not view.node_is_gone(copy.node_id)
-                ]
         else:
             needed = folder_copies(view, task, mount)
             usable = [copy for _, copy in needed if is_usable(view, copy)]
+        if not task.slot:  # it cannot go to another node
+            usable = [copy for copy in usable if copy.node_id == task.node_id or not view.node_is_gone(copy.node_id)]
         if needed and not usable:
             name, copy = min(needed, key=lambda found: found[1].node_id not in view.nodes)
             if (volume := view.named(VOLUME, name)) is not None:

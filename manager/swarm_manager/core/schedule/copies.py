@@ -1,5 +1,6 @@
 """What the state knows of one copy of a volume or folder: a `Volume.NodeData`."""
 
+from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_folder
@@ -37,6 +38,14 @@ def is_lost(view: View, copy: Copy) -> bool:
 def is_usable(view: View, copy: Copy) -> bool:
     """Say whether a task may get the copy whenever its node is up."""
     return copy.node_id in view.nodes and copy.state not in BLOCKED
+
+
+def is_of_machine(view: View, copy: Copy, node_id: str) -> bool:
+    """Say whether the copy is on this node, or was on a lost one whose hostname it has taken."""
+    if copy.node_id == node_id or node_id not in view.nodes:
+        return True
+    was_here = copy.node_name == machine_hostname(view.nodes[node_id])
+    return was_here and holds_data(copy) and view.node_is_gone(copy.node_id)
 
 
 def expectation(name: str, copy: Copy) -> ExpectedData:

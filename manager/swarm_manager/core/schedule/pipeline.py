@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
-from swarm_manager.core.schedule.folders import held_folders
+from swarm_manager.core.schedule.folders import folders_to_make, tied_folders
 from swarm_manager.core.schedule.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
@@ -49,7 +49,7 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     groups: dict[tuple[str, int, int, str], list[Task]] = {}
     for waiting in tasks:
         task, alone = (without_deleted_volumes(txn, waiting), waiting.id) if inherits(waiting) else (waiting, "")
-        slot = task.slot if has_local_volumes(task.spec) or node_with_folders(txn, task) else 0  # it has its own data
+        slot = task.slot if _has_own_data(txn, task) else 0
         groups.setdefault((task.service_id, task.spec_version.index, slot, alone), []).append(task)
     if not groups:
         return []
@@ -57,6 +57,13 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     for group in groups.values():
         placer.place_group(group)
     return placer.assigned
+
+
+def _has_own_data(view: View, task: Task) -> bool:
+    if not task.spec.container.mounts:
+        return False
+    is_tied = any(tied_folders(view, task.service_annotations.name, task.spec, task.slot))
+    return is_tied or has_local_volumes(task.spec) or bool(node_with_folders(view, task))
 
 
 class _Placer:
@@ -218,8 +225,7 @@ class _Placer:
         new = self._txn.copy_task(task)
         new.node_id = info.id
         if task.spec.container.mounts:
-            held = held_folders(self._txn, task.service_annotations.name, task.spec)
-            new.folders_to_make.extend(path for path, _ in held)
+            new.folders_to_make.extend(folders_to_make(self._txn, new))
         status = new.status
         status.state = TASK_STATE_ASSIGNED
         status.timestamp.CopyFrom(self._txn.now)

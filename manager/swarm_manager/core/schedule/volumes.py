@@ -17,7 +17,6 @@ from fnmatch import fnmatchcase
 from itertools import islice
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
-from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
@@ -38,9 +37,10 @@ from swarm_manager.core.schedule.copies import (
     copy_on,
     expectation,
     holds_data,
+    is_of_machine,
     is_usable,
 )
-from swarm_manager.core.schedule.folders import folder_copies, held_folders
+from swarm_manager.core.schedule.folders import folder_copies, held_folders, tied_folders
 from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -103,7 +103,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
     if mounts and task.slot:
         copies = (found for mount in mounts for found in _named_copies(view, task, mount))
         if all(_is_abandoned(view, name, copy) for name, copy in copies):
-            yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+            yield from islice(_places_of_companions(view, {mount.source for mount in mounts}, task.slot), 1)
 
 
 def _nodes_with_unrecorded(view: View, name: str) -> frozenset[str]:
@@ -120,7 +120,7 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     own = [(name, copy) for name, copy in found if user in copy.users]
     own = own or [(name, copy) for name, copy in found if _is_left_to(view, name, copy, task)]
     if not task.slot:  # the slot of a global service is its machine
-        own = [(name, copy) for name, copy in own if _is_of_machine(view, copy, task.node_id)]
+        own = [(name, copy) for name, copy in own if is_of_machine(view, copy, task.node_id)]
     if not own:
         return _shared_copies(view, task, mount)
     return [] if all(_is_abandoned(view, name, copy) for name, copy in own) else own
@@ -156,14 +156,6 @@ def _named_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     if mount.volume_driver_opts.get("type") == "tmpfs":  # nothing is lost with its node
         return [(name, copy) for name, copy in found if copy.node_id in view.nodes]
     return found
-
-
-def _is_of_machine(view: View, copy: Copy, node_id: str) -> bool:
-    """Say whether the copy is on this node, or was on a lost one whose hostname it has taken."""
-    if copy.node_id == node_id or node_id not in view.nodes:
-        return True
-    was_here = copy.node_name == machine_hostname(view.nodes[node_id])
-    return was_here and holds_data(copy) and view.node_is_gone(copy.node_id)
 
 
 def _is_abandoned(view: View, name: str, copy: Copy) -> bool:
@@ -210,7 +202,7 @@ def _grows_as_heir(view: View, task: Task, found: list[tuple[str, Copy]]) -> boo
     return most_slots == 1 and service is not None and bool(service.history)
 
 
-def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, frozenset[str]]]:
+def _places_of_companions(view: View, names: set[str], slot: int) -> Iterator[tuple[str, frozenset[str]]]:
     """Yield the volumes and folders next to which new volumes have to begin, with their nodes."""
     together = _mounted_with(view, names)
     for name in sorted(together):
@@ -224,6 +216,7 @@ def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, fr
     )
     for service in sorted(users, key=name_of):
         yield from held_folders(view, name_of(service), service.spec.task)
+        yield from tied_folders(view, name_of(service), service.spec.task, slot)
 
 
 def closed_nodes(volume: Volume) -> frozenset[str]:
