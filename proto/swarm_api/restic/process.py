@@ -24,6 +24,8 @@ T = TypeVar("T")
 PIPE_BYTES = 1024 * 1024
 _UNLOCK_TIMEOUT_S = 3.0
 _MESSAGE_BYTES = 16 * 1024
+_IDLE_TRAFFIC_BYTES = 128 * 1024  # more than locks and failing requests cause while a caller waits
+_OOM_SCORE = "500"  # when memory runs out, a backup gives way to services; it would inherit the daemon's protection
 
 
 class Process:
@@ -56,14 +58,14 @@ class Process:
         return data
 
     async def on_thread(self, work: Callable[..., T], *arguments: object) -> T:
-        """Do blocking work with the streams; ResticError if they stand still.  The end of the run waits for it."""
+        """Do blocking work with the streams; ResticError if restic stands still.  The end of the run waits for it."""
         result = asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
         try:
             while True:
-                before = self.passed_bytes
+                before, traffic_before = self.passed_bytes, self._traffic_bytes()
                 if (await asyncio.wait({result}, timeout=self._patience_s))[0]:
                     return result.result()
-                if self.passed_bytes == before:
+                if self.passed_bytes == before and self._traffic_bytes() - traffic_before < _IDLE_TRAFFIC_BYTES:
                     raise explained(self._printed(), Cause.UNREACHABLE, f"no answer for {self._patience_s:.0f} s")
         finally:
             result.cancel()
@@ -84,6 +86,14 @@ class Process:
         self._thread.shutdown()
         self._close_input()
         self._output.close()
+
+    def _traffic_bytes(self) -> int:
+        """Return all that restic has read and written.  On a slow link, it uploads for long without taking input."""
+        try:
+            counters = dict(line.split(": ") for line in Path(f"/proc/{self._child.pid}/io").read_text().splitlines())
+        except OSError:
+            return 0
+        return int(counters["rchar"]) + int(counters["wchar"])
 
     def _close_input(self) -> None:
         with suppress(BrokenPipeError):
@@ -124,4 +134,6 @@ def _start(repository: ResticRepository, arguments: tuple[str, ...], files: Exit
         )
     except (OSError, ValueError) as error:
         raise ResticError(Cause.OTHER, str(error)) from error
+    with suppress(OSError):
+        Path(f"/proc/{child.pid}/oom_score_adj").write_text(_OOM_SCORE)
     return Process(child, messages, patience_s)

@@ -81,7 +81,7 @@ async def test_after_any_failure_the_task_runs_and_nothing_is_stored(db: Databas
         "exit code 3: no table": db.request(dump=db.command("seq 900000; echo no table >&2; exit 3")),
         "it was killed": db.request(dump=db.command("echo half; kill -9 $$")),
         "printed nothing": db.request(dump=db.command("true")),
-        "has no program": db.request(dump=TaskCommand(task_id=db.task.id, command=["pg_dump"])),
+        "pg_dump: not found": db.request(dump=TaskCommand(task_id=db.task.id, command=["pg_dump"])),
         "before the backup did not end": db.request(before=[db.command("sleep 60", 1)]),
         "is paused": db.request(dump=db.command("echo"), pause_task_ids=[db.task.id]),
     }

@@ -1,15 +1,22 @@
 """Docker's streams of a process without a terminal: standard output and standard error in frames."""
 
-import asyncio
 import struct
 from collections.abc import AsyncIterator
+from typing import Protocol
 
 STDOUT, STDERR = 1, 2
 _HEADER = struct.Struct(">BxxxI")  # which stream, and how many bytes follow
 _CHUNK_BYTES = 256 * 1024
 
 
-async def demultiplexed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
+class Reader(Protocol):
+    """A stream from the engine."""
+
+    async def read(self, n: int, /) -> bytes:
+        """Return about so many bytes, or what has arrived; nothing at the end."""
+
+
+async def demultiplexed(reader: Reader) -> AsyncIterator[tuple[int, bytes]]:
     """Which stream (1 or 2) and what came on it, in order; what comes in one frame may be in several parts."""
     unread = b""
     stream, left = 0, 0  # of the frame that has begun
@@ -31,7 +38,7 @@ async def demultiplexed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int
             yield one, b"".join(parts)
 
 
-async def unframed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
+async def unframed(reader: Reader) -> AsyncIterator[tuple[int, bytes]]:
     """The output of a process with a terminal, which has one stream."""
     while data := await reader.read(_CHUNK_BYTES):
         yield STDOUT, data

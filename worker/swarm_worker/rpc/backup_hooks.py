@@ -5,35 +5,32 @@ What has to be undone is noted on the disk first, so the next worker undoes it i
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import IO
 from weakref import WeakValueDictionary
 
 import structlog
 from google.protobuf.json_format import MessageToDict, ParseDict
-from swarm_api.containers_pb2 import ExecRequest, ExecStart, ProcessInput
 from swarm_api.files.atomic_file import write_private
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest, TaskCommand
 from swarm_api.runtime.uninterrupted import uninterrupted
-from swarm_api.streams.volume_chunks import PART_BYTES
 
 from swarm_worker.engine.calls import containers
-from swarm_worker.rpc.commands import CommandRpcs
+from swarm_worker.rpc.task_commands import TaskCommands
+from swarm_worker.rpc.task_commands import time_limit as time_limit
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
 HOOK_TIMEOUT_S = 300
 _ADOPTION_TIMEOUT_S = 60.0
 _RETRY_INTERVAL_S = 0.5
-_LAST_WORDS_BYTES = 300
 
 log = structlog.get_logger(__name__)
 
 
-class BackupHooks(CommandRpcs):
+class BackupHooks(TaskCommands):
     """The commands and pauses around a backup."""
 
     async def resume_noted(self, note: Path) -> None:
@@ -49,8 +46,12 @@ class BackupHooks(CommandRpcs):
             log.warning("the tasks of an interrupted backup could not be resumed", error=str(error))
 
     @asynccontextmanager
-    async def _at_rest(self, request: StoreSnapshotRequest) -> AsyncIterator[None]:
-        """Run the hooks around the block, and pause the tasks during it.  What a user has paused stays so."""
+    async def _at_rest(self, request: StoreSnapshotRequest) -> AsyncIterator[list[str]]:
+        """Run the hooks around the block, and pause the tasks during it.  What a user has paused stays so.
+
+        Yield a list that has the hooks' warnings after the block.
+        """
+        warnings: list[str] = []
         commands = (*request.before, request.dump, *request.after)
         task_ids = [*request.pause_task_ids, *(command.task_id for command in commands if command.task_id)]
         async with self._reserved(task_ids):
@@ -63,28 +64,29 @@ class BackupHooks(CommandRpcs):
                 write_private(note, json.dumps(noted).encode())
             try:
                 for hook in request.before:
-                    await self._run("The hook before the backup", hook, HOOK_TIMEOUT_S)
+                    warnings += await self._run("The hook before the backup", hook, HOOK_TIMEOUT_S)
                 for container_id in paused:
                     await uninterrupted(containers.set_paused(self._engine, container_id, paused=True))
-                yield
+                yield warnings
             except BaseException:
                 with suppress(EngineError):  # the first failure is the cause
                     await uninterrupted(self._resume(note, paused, request.after))
                 raise
-            await uninterrupted(self._resume(note, paused, request.after))
+            warnings += await uninterrupted(self._resume(note, paused, request.after))
 
-    async def _resume(self, note: Path, paused: Iterable[str], after: Iterable[TaskCommand]) -> None:
+    async def _resume(self, note: Path, paused: Iterable[str], after: Iterable[TaskCommand]) -> list[str]:
         await self._unpause(paused)
-        errors = []
+        errors, warnings = [], []
         for hook in after:
             try:
-                await self._run("The hook after the backup", hook, HOOK_TIMEOUT_S)
+                warnings += await self._run("The hook after the backup", hook, HOOK_TIMEOUT_S)
             except EngineError as error:
                 log.warning("a hook after a backup failed", task=hook.task_id)
                 errors.append(error)
         await asyncio.to_thread(note.unlink, missing_ok=True)
         if errors:
             raise errors[0]
+        return warnings
 
     async def _unpause(self, container_ids: Iterable[str]) -> None:
         for container_id in container_ids:
@@ -113,40 +115,3 @@ class BackupHooks(CommandRpcs):
     @cached_property
     def _task_locks(self) -> WeakValueDictionary[str, asyncio.Lock]:
         return WeakValueDictionary()
-
-    async def _run(
-        self, what: str, command: TaskCommand, timeout_s: int | None = None, stdin: IO[bytes] | None = None
-    ) -> None:
-        async with time_limit(what, command, timeout_s), aclosing(self._output(what, command, stdin)) as output:
-            async for _ in output:
-                pass
-
-    async def _output(self, what: str, command: TaskCommand, stdin: IO[bytes] | None = None) -> AsyncGenerator[bytes]:
-        """Yield what the command prints; RefusedError in place of the end unless it succeeds."""
-        last_words = b""
-        async with aclosing(self.Exec(_requests(command, stdin))) as outputs:
-            async for output in outputs:
-                last_words = (last_words + output.stderr)[-_LAST_WORDS_BYTES:]
-                if output.stdout:
-                    yield output.stdout
-                if output.end.exit_code or output.end.error:
-                    words = " ".join((output.end.error or last_words.decode(errors="replace")).split())
-                    why = "".join(filter(str.isprintable, words)).rstrip(".") or "it printed no error"
-                    raise RefusedError(f"{what} failed with exit code {output.end.exit_code}: {why}.")
-
-
-@asynccontextmanager
-async def time_limit(what: str, command: TaskCommand, default_s: int | None = None) -> AsyncIterator[None]:
-    """End the block with RefusedError when the command's time is over."""
-    limit_s = command.timeout_seconds or default_s
-    try:
-        async with asyncio.timeout(limit_s):
-            yield
-    except TimeoutError:
-        raise RefusedError(f"{what} did not end within {limit_s} s; try it with 'swarm-cli exec'.") from None
-
-
-async def _requests(command: TaskCommand, stdin: IO[bytes] | None) -> AsyncIterator[ExecRequest]:
-    yield ExecRequest(start=ExecStart(task_id=command.task_id, command=command.command, stdin=stdin is not None))
-    while stdin is not None and (data := await asyncio.to_thread(stdin.read, PART_BYTES)):
-        yield ExecRequest(input=ProcessInput(stdin=data))

@@ -29,6 +29,7 @@ from swarm_worker import procfs
 from swarm_worker.core.events import Phase, UserConnected
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import containers, execs
+from swarm_worker.engine.read_ahead import ReadAhead
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.rpc.hang_up import hang_up, mark
 from swarm_worker.rpc.streams import Input, outputs
@@ -42,6 +43,8 @@ _PAUSED = "The task is paused; let it continue with 'swarm-cli unpause' first."
 _KILLED = 137
 _START_TIMEOUT_S, _START_POLL_INTERVAL_S = 60.0, 0.1
 _POLL_INTERVAL_S = 1.0
+#: Takes the place of a success.
+MAY_BE_CUT = ProcessEnd(exit_code=1, error="Docker may have dropped the end of the output, as the node was too busy.")
 
 
 class CommandRpcs(ContainerRpcs):
@@ -62,9 +65,10 @@ class CommandRpcs(ContainerRpcs):
             async with (
                 execs.start_attached(self._engine, exec_id, terminal=terminal) as (reader, writer),
                 Input(_inputs(requests), writer, partial(execs.resize, self._engine, exec_id), start) as given,
+                ReadAhead(reader, partial(self._command_runs, exec_id)) as written,
             ):
                 yield ProcessOutput(started=True)
-                async for output in outputs(reader, terminal=terminal):
+                async for output in outputs(written, terminal=terminal):
                     data = output.stdout or output.stderr
                     if refusal or (data.startswith(_REFUSALS) and await self._is_of_engine(exec_id, data)):
                         refusal += data
@@ -77,7 +81,7 @@ class CommandRpcs(ContainerRpcs):
                 self._background.start(_hang_up(marking))
             elif not marking.cancel() and (file := marking.result()):
                 file.unlink(missing_ok=True)
-        yield ProcessOutput(end=end)
+        yield ProcessOutput(end=MAY_BE_CUT if written.may_be_cut and end == _exited(0) else end)
 
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Connect to the task's first process.  When the caller leaves, only that of a one-off task ends."""
@@ -104,11 +108,12 @@ class CommandRpcs(ContainerRpcs):
                 async with (
                     containers.attach(self._engine, container.id, start) as (reader, writer),
                     Input(_inputs(requests), writer, resize, start, passes_end=passes_end) as given,
+                    ReadAhead(reader, partial(self._still_runs, container.id)) as printed,
                 ):
                     yield ProcessOutput(started=True)
                     if start.begin:
                         self._tasks.post(UserConnected(start.task_id))
-                    async for output in outputs(reader, terminal=found.has_terminal):
+                    async for output in outputs(printed, terminal=found.has_terminal):
                         yield output
                 may_go_on = True
                 end = ProcessEnd(detached=True) if given.detached else await self._exit(record, container.id, exited)
@@ -147,9 +152,10 @@ class CommandRpcs(ContainerRpcs):
         async with (
             containers.attach(self._engine, container_id, start) as (reader, writer),
             Input(inputs, writer, partial(containers.resize, self._engine, container_id), start),
+            ReadAhead(reader, partial(self._still_runs, container_id)) as printed,
         ):
             yield ProcessOutput(started=True)
-            async for output in outputs(reader, terminal=found.has_terminal):
+            async for output in outputs(printed, terminal=found.has_terminal):
                 yield output
 
     async def _create(self, start: ExecStart) -> str:
@@ -195,6 +201,9 @@ class CommandRpcs(ContainerRpcs):
         if code == _KILLED and not await self._still_runs(found.container_id):
             return ProcessEnd(exit_code=code, error="The task ended, and the command with it.")
         return _exited(code)
+
+    async def _command_runs(self, exec_id: str) -> bool:
+        return (await execs.inspect(self._engine, exec_id)).is_running
 
     async def _still_runs(self, container_id: str) -> bool:
         try:

@@ -7,7 +7,7 @@ from typing import Any, Self
 
 from swarm_api.containers_pb2 import ProcessInput, ProcessOutput, TerminalSize
 
-from swarm_worker.engine.frames import STDERR, demultiplexed, unframed
+from swarm_worker.engine.frames import STDERR, Reader, demultiplexed, unframed
 from swarm_worker.tasks.runtime import EngineError
 
 #: Tells the engine the size of the caller's terminal; an EngineError while the process has not begun.
@@ -18,7 +18,7 @@ _RESIZE_AGAIN_S = 0.02
 _RESIZE_ATTEMPTS = 500  # a busy engine takes many seconds to start a container
 
 
-async def outputs(reader: asyncio.StreamReader, *, terminal: bool) -> AsyncGenerator[ProcessOutput, None]:
+async def outputs(reader: Reader, *, terminal: bool) -> AsyncGenerator[ProcessOutput, None]:
     """What the process writes, until its streams end."""
     async for stream, data in (unframed if terminal else demultiplexed)(reader):
         yield ProcessOutput(stderr=data) if stream == STDERR else ProcessOutput(stdout=data)

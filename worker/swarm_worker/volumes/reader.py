@@ -9,8 +9,10 @@ import errno
 import hashlib
 import os
 import stat
+import time
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,10 +23,19 @@ MAX_DEPTH = 256  # of folders in folders
 #: The engine sets this one, by the policy of its node.
 NODE_ATTRIBUTE = b"security.selinux"
 _BLOCK_BYTES = 512  # the unit of st_blocks
+_CLOCK_OF_FILES = 5  # CLOCK_REALTIME_COARSE, which lags behind the exact one
 
 
 class ChangedError(OSError):
     """Files changed while they were read."""
+
+
+@dataclass
+class Changes:
+    """How many files changed or vanished while a folder was read.  A renamed or deleted folder counts as one."""
+
+    changed: int = 0
+    vanished: int = 0
 
 
 class _File(NamedTuple):
@@ -38,9 +49,12 @@ class _File(NamedTuple):
         return b"%s\0%d %d %d\0" % (self.path, self.status.st_ino, self.status.st_ctime_ns, self.status.st_size)
 
 
-def read_folder(folder: Path, *, live: bool = False) -> Generator[VolumeChunk]:
-    """The folder as it was at one moment; else ChangedError in place of the last chunk, unless `live`."""
-    with closing(_all_parts(folder, live=live)) as parts:
+def read_folder(folder: Path, *, live: bool = False, changes: Changes | None = None) -> Generator[VolumeChunk]:
+    """The folder as it was at one moment; else ChangedError in place of the last chunk, unless `live`.
+
+    What `live` accepts is counted in `changes`.
+    """
+    with closing(_all_parts(folder, changes, live=live)) as parts:
         yield from chunks_of(parts)
 
 
@@ -73,10 +87,11 @@ def path_of(handle: int) -> bytes:
     return b"/proc/self/fd/%d" % handle
 
 
-def _all_parts(folder: Path, *, live: bool) -> Generator[FilePart]:
+def _all_parts(folder: Path, changes: Changes | None, *, live: bool) -> Generator[FilePart]:
+    began_ns = time.clock_gettime_ns(_CLOCK_OF_FILES)
     before = hashlib.sha256()
     first_names: dict[tuple[int, int], bytes] = {}
-    for file in _walk(bytes(folder)):
+    for file in _walk(bytes(folder), changes=changes):
         before.update(file.version)
         part = _described(file)
         is_linked = file.status.st_nlink > 1 and not _is_folder(file)
@@ -89,9 +104,24 @@ def _all_parts(folder: Path, *, live: bool) -> Generator[FilePart]:
             yield part
     if not live and before.hexdigest() != fingerprint(folder):
         raise ChangedError(errno.EBUSY, "its files changed while they were read")
+    if changes is not None:
+        changes.changed = _count_changed(folder, began_ns, before.hexdigest())
 
 
-def _walk(name: bytes, parent: int | None = None, path: bytes = b"") -> Iterator[_File]:
+def _count_changed(folder: Path, since_ns: int, as_read: str) -> int:
+    """Count the files that changed since that time.  A folder counts if no changed file in it explains its change."""
+    digest, count = hashlib.sha256(), 0
+    explained: set[bytes] = set()
+    for file in _walk(bytes(folder)):
+        digest.update(file.version)
+        if file.status.st_ctime_ns >= since_ns:
+            count += file.path not in explained
+            explained.add(file.path.rpartition(b"/")[0])
+        explained.discard(file.path)
+    return 0 if digest.hexdigest() == as_read else max(count, 1)  # a file server has a clock of its own
+
+
+def _walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Changes | None = None) -> Iterator[_File]:
     """What is in a folder by name, then the folder.  A handle is open until the next file is asked for."""
     if path.count(b"/") >= MAX_DEPTH:
         raise OSError(errno.ELOOP, f"it has more than {MAX_DEPTH} levels of folders")
@@ -100,15 +130,26 @@ def _walk(name: bytes, parent: int | None = None, path: bytes = b"") -> Iterator
     except FileNotFoundError:
         if parent is None:
             raise
+        if changes is not None:
+            changes.vanished += 1
         return  # deleted since its folder was listed
     try:
         file = _File(path, handle, os.fstat(handle))
         if _is_folder(file):
-            for child in sorted(os.listdir(path_of(handle))):  # noqa: PTH208 - names are bytes
-                yield from _walk(child, handle, path + b"/" + child if path else child)
+            for child in _children(handle, changes):
+                yield from _walk(child, handle, path + b"/" + child if path else child, changes)
         yield file
     finally:
         os.close(handle)
+
+
+def _children(handle: int, changes: Changes | None) -> Iterator[bytes]:
+    """Yield the names in a folder.  If files vanish meanwhile, new names follow: they may have been renamed."""
+    vanished = changes.vanished if changes else 0
+    names = sorted(os.listdir(path_of(handle)))  # noqa: PTH208 - names are bytes
+    yield from names
+    if changes and changes.vanished > vanished:
+        yield from sorted(set(os.listdir(path_of(handle))).difference(names))  # noqa: PTH208 - as above
 
 
 def _is_folder(file: _File) -> bool:

@@ -15,7 +15,7 @@ from swarm_api.streams.volume_file import READ_ERRORS, tar_blocks, tar_parts
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
 from swarm_worker.transfers.disk import require_room
-from swarm_worker.volumes.reader import read_folder
+from swarm_worker.volumes.reader import Changes, read_folder
 
 
 def filename(*, is_dump: bool) -> str:
@@ -23,11 +23,13 @@ def filename(*, is_dump: bool) -> str:
     return "dump" if is_dump else "volume.tar"
 
 
-def send_folder(folder: Path, restic: Process, *, live: bool) -> None:
-    """Give restic the folder's files."""
-    with closing(read_folder(folder, live=live)) as chunks:
+def send_folder(folder: Path, restic: Process, *, live: bool) -> Changes:
+    """Give restic the folder's files, and return how they changed meanwhile."""
+    changes = Changes()
+    with closing(read_folder(folder, live=live, changes=changes if live else None)) as chunks:
         for block in tar_blocks(chunks):
             restic.write(block)
+    return changes
 
 
 def received_chunks(restic: Process, snapshot: StoredSnapshot) -> Iterator[VolumeChunk]:
