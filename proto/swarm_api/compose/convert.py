@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import Message
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
+from swarm_api.compose._key_warnings import warn_of_own_keys
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
@@ -112,6 +113,7 @@ def convert(
     warnings.attempt(lambda: check_volumes(project, warnings))
     if warnings.problems:
         raise ComposeError(*dict.fromkeys([*warnings.problems, *unset_near(project, warnings.problems)]))
+    warn_of_own_keys(project, warnings)
     top = Section(project.data, (), warnings)
     for key in ("version", "name", "services", "networks", "volumes", "secrets", "configs"):
         top.take(key)

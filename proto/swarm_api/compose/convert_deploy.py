@@ -44,6 +44,8 @@ def apply_deploy(spec: ServiceSpec, service: Section) -> None:
     spec.rebalance = bool(deploy.take("x-rebalance", False))
     policy = deploy.parse("x-on-disconnect", _choice(TaskSpec.OnDisconnect, "policy"))
     spec.task.on_disconnect = policy or TaskSpec.ON_DISCONNECT_REPLACE
+    if "x-max-concurrent" in deploy:
+        deploy.warnings.add((*deploy.position, "x-max-concurrent"), "has no effect without 'mode: replicated-job'.")
     deploy.finish()
 
 
@@ -89,14 +91,20 @@ def _schedule(spec: ServiceSpec, deploy: Section) -> None:
     section = Section(value, (*deploy.position, "x-schedule"), deploy.warnings)
     spec.schedule.expression = section.parse("expression", _cron_expression) or ""
     given = {
-        "time_zone": section.take("time_zone"),
+        "time_zone": section.parse("time_zone" if "time_zone" in section else "timezone", _time_zone),
         "concurrency": section.parse("concurrency", _parse_concurrency),
         "starting_deadline": section.parse("starting_deadline", parse_duration),
         "keep_runs": section.parse("keep_runs", lambda number: parse_whole(str(number), "number of runs")),
-        "suspend": section.take("suspend"),
+        "suspend": section.take("suspend") if isinstance(section.get("suspend"), int) else section.switch("suspend"),
     }
     fill_schedule(spec.schedule, {name: one for name, one in given.items() if one is not None})
-    section.finish()
+    section.finish(dict.fromkeys(section.remaining_keys(), f"the keys are expression, {', '.join(given)}"))
+
+
+def _time_zone(value: Any) -> str:
+    if isinstance(value, str):
+        return value
+    raise ValueError(f"{value!r:.60} is not a time zone; write a name such as Europe/Berlin")
 
 
 def _parse_concurrency(value: Any) -> str:
@@ -264,7 +272,7 @@ def _update(config: UpdateConfig, section: Section) -> None:
     if not 0 <= ratio <= 1:
         raise section.error("max_failure_ratio is between 0 and 1", (*section.position, "max_failure_ratio"))
     config.max_failure_ratio = ratio
-    config.allow_overlap = bool(section.take("x-allow-overlap", False))
+    config.allow_overlap = section.switch("x-allow-overlap")
     canary = section.parse("x-canary", lambda value: parse_share(str(value)))
     if canary is not None:
         config.canary.CopyFrom(canary)

@@ -8,7 +8,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
-from swarm_api.compose.convert_backups import BACKUP_KEY, add_backup
+from swarm_api.compose.convert_backups import add_backup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders
@@ -73,8 +73,6 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             container.mounts.append(mount)
         section.warnings.attempt(partial(add_backup, spec, project, short, volume, section.warnings))
     container.mounts.extend(scratch)
-    if BACKUP_KEY in section:
-        section.warnings.add((*section.position, BACKUP_KEY), "has no effect here; put it on a volume or a mount.")
 
 
 def node_folder_warnings(specs: Iterable[ServiceSpec]) -> Iterator[str]:

@@ -4,6 +4,7 @@ import re
 from typing import Any
 
 from swarm_api.compose import ComposeError
+from swarm_api.compose._key_warnings import warn_of_slips
 from swarm_api.compose.names import Names
 from swarm_api.compose.reader import Position
 from swarm_api.compose.route_entries import ROUTES_KEY, EntryError, read_entry
@@ -39,8 +40,6 @@ def add_routes(spec: ServiceSpec, names: Names, section: Section) -> None:
 
 
 def warn_of_misplaced_routes(section: Section) -> None:
-    """Warn of the likely slips, since unknown keys that begin with `x-` are otherwise ignored."""
-    if "x-route" in section:
-        section.warnings.add((*section.position, "x-route"), f"has no effect; did you mean {ROUTES_KEY!r}?")
-    if ROUTES_KEY in (section.get("deploy") or {}):
-        section.warnings.add((*section.position, "deploy", ROUTES_KEY), "has no effect: move it up, next to 'deploy'.")
+    """Warn of the likely slips in one service. `convert` does that for the whole file."""
+    keys = {key: section.get(key) for key in ("x-route", "deploy") if key in section}
+    warn_of_slips(keys, section.position, section.warnings)

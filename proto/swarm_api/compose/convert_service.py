@@ -15,7 +15,7 @@ from swarm_api.compose.convert_deploy import apply_deploy, warn_of_stop_first
 from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
-from swarm_api.compose.convert_routes import add_routes, warn_of_misplaced_routes
+from swarm_api.compose.convert_routes import add_routes
 from swarm_api.compose.interpolate import Lookup, VariableUse
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
@@ -80,7 +80,6 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         raise section.error(reason)
     container = spec.task.container
     steps: tuple[Callable[[], object], ...] = (
-        lambda: warn_of_misplaced_routes(section),
         lambda: apply_deploy(spec, section),
         lambda: _identity(container, project, section, names.stack),
         lambda: _commands(container, section),
@@ -405,7 +404,7 @@ def _long_port(section: Section) -> list[PortConfig]:
         protocol=section.parse("protocol", lambda value: parse_protocol(str(value))) or PortConfig.PROTOCOL_TCP,
         publish_mode=section.parse("mode", lambda value: parse_publish_mode(str(value)))
         or PortConfig.PUBLISH_MODE_INGRESS,
-        force=bool(section.take("x-force-port", False)),
+        force=section.switch("x-force-port"),
         local=section.parse("x-local", lambda value: parse_local(str(value))) or PortConfig.LOCAL_OFF,
     )
     host_ip = str(section.take("host_ip", ""))

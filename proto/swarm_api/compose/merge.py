@@ -58,6 +58,8 @@ def merge(base: Any, over: Any, position: Position = ()) -> Any:
         return None if isinstance(over, Reset) else over.value
     if over is None:
         return base
+    if "x-backup" in position[2:] and isinstance(over, list):  # a command, or rules of retention
+        return over
     if key == "depends_on" and isinstance(base, dict) and isinstance(over, list):
         over = {str(name): {"condition": "service_started", "required": True} for name in without_tags(over)}
     if key in _PAIRS or (key in _NAMES and (isinstance(base, dict) or isinstance(over, dict))):

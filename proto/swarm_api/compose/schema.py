@@ -12,6 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from swarm_api.compose._own_keys import correction, is_home, meant_key
 from swarm_api.compose.reader import Position
 from swarm_api.text.similar_names import did_you_mean
 
@@ -86,8 +87,17 @@ def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) 
         for inner in applying:
             yield from check(value, inner, (*position, key))
         if not applying and rules.get("additionalProperties") is False:
-            hint = "; own keys begin with 'x-'." if known else "; names are of letters, digits, '.', '_' and '-'."
-            yield (*position, key), f"is not a key of the compose format{did_you_mean(key, known) or hint}"
+            yield (*position, key), f"is not a key of the compose format{_hint(key, known, position)}"
+
+
+def _hint(key: str, known: _Schema, position: Position) -> str:
+    if not known:
+        return "; names are of letters, digits, '.', '_' and '-'."
+    similar = did_you_mean(key, known)
+    meant = meant_key(key, position)
+    if meant and (is_home(meant, position) or not similar):
+        return correction(key, meant, position)
+    return similar or "; own keys begin with 'x-'."
 
 
 def _check_list(items: list[Any], rules: _Schema, position: Position) -> _Violations:

@@ -59,6 +59,12 @@ def _integer(value: Any) -> int:
     return number
 
 
+def _switch(value: Any) -> bool:
+    if value and value != 1:  # the words for true and false have become booleans by now
+        raise ValueError(f"{value!r:.60} is neither true nor false")
+    return bool(value)
+
+
 class Section:
     """A mapping, and its position in the file."""
 
@@ -87,6 +93,10 @@ class Section:
         """Take a whole number, which may be written as text."""
         found = self.parse(key, _integer)
         return default if found is None else found
+
+    def switch(self, key: str) -> bool:
+        """Take true or false, at a key whose type the schema does not check."""
+        return bool(self.parse(key, _switch))
 
     def section(self, key: str) -> "Section":
         """Take the mapping at a key; empty when there is none."""

@@ -9,11 +9,9 @@ _RULES = tuple(field.name for field in BackupRetention.DESCRIPTOR.fields)
 
 def parse_retention(value: object) -> BackupRetention:
     """Read either form, or a mapping. Raise ValueError if it is wrong."""
-    if isinstance(value, dict):
-        counts = value
-    else:
-        parts = (part.strip().rpartition("=") for part in str(value).split(","))
-        counts = {rule or "last": count for rule, _, count in parts}
+    if isinstance(value, list):
+        value = ",".join(map(str, value))
+    counts = value if isinstance(value, dict) else _counts(str(value))
     keep = BackupRetention()
     for rule, text in counts.items():
         if rule not in _RULES:
@@ -22,6 +20,17 @@ def parse_retention(value: object) -> BackupRetention:
             raise ValueError(f"{count} backups are too many; keep at most {MAX_KEPT}.")
         setattr(keep, rule, count)
     return keep
+
+
+def _counts(text: str) -> dict[str, str]:
+    counts: dict[str, str] = {}
+    for part in text.split(","):
+        written, _, count = part.rpartition("=")
+        rule = written.strip() or "last"
+        if rule in counts:
+            raise ValueError(f"{text[:80]!r} sets {rule!r} more than once; name each rule, as in daily=7,weekly=4.")
+        counts[rule] = count
+    return counts
 
 
 def retention_text(keep: BackupRetention) -> str:

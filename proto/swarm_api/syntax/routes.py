@@ -26,6 +26,8 @@ LATE_KEYS = ("strip_prefix", "redirect.keep_path")
 #: The options that are not named as their field.
 KEYS_OF_FIELDS = {"strip_prefixes": "strip_prefix", "max_body_bytes": "max_body_size"}
 _FIELDS = {key: field for field, key in KEYS_OF_FIELDS.items()} | {"host": "hosts", "redirect.url": "redirect"}
+#: The words for true and false, in the options that take either these or a text.
+_SWITCHES = dict.fromkeys(("true", "yes", "on", "1"), "true") | dict.fromkeys(("false", "no", "off", "0"), "false")
 _ADDRESS = re.compile(r"(?:(?P<scheme>https?)://)?(?P<host>[^:/]*)(?::(?P<port>[^:/]+))?(?P<path>/.*)?", re.IGNORECASE)
 
 
@@ -92,6 +94,8 @@ def set_option(route: Route, key: str, text: str) -> None:
         return
     if not text:  # an unset variable must not lift a restriction
         raise ValueError(f"{key} is empty; give it a value, or remove it.")
+    if key in ("strip_prefix", "sticky_cookie"):
+        text = _SWITCHES.get(text.lower(), text)
     if key == "strip_prefix" and text in ("true", "false"):
         route.strip_prefixes.extend([_own_prefix(route)] if text == "true" else [])
     else:
