@@ -53,18 +53,13 @@ def passphrase_option(command: _Command) -> _Command:
 
 def read_passphrase(file: str | None, *, is_new: bool) -> bytes:
     """The passphrase; a new one is typed twice.  InputError when there is none, or a new one is short."""
-    if file is not None:
-        found = secret_bytes(_passphrase_file(file))
-    elif VARIABLE in os.environ:
-        found = os.fsencode(os.environ[VARIABLE])
-    elif sys.stdin.isatty():
-        text: str = click.prompt("Passphrase of the backup", hide_input=True, confirmation_prompt=is_new, err=True)
-        found = text.encode(errors="surrogateescape")
-    else:
-        raise InputError(f"There is no terminal to ask for the passphrase: give --passphrase-file, or set {VARIABLE}.")
+    given = _given_passphrase(file, is_new=is_new)
+    found = _as_typed(given)
     if not found:
         raise InputError(_IS_EMPTY)
-    if is_new and len(found.decode(errors="replace")) < MIN_PASSPHRASE_LENGTH:
+    # Blanks count towards the length, so that no passphrase of an existing script becomes too short.
+    counted = given if file is None else secret_bytes(given)
+    if is_new and len(counted.decode(errors="replace")) < MIN_PASSPHRASE_LENGTH:
         raise InputError(
             f"The passphrase is too short: a backup contains all secrets and the CA's key, so it needs at least "
             f"{MIN_PASSPHRASE_LENGTH} characters."
@@ -73,14 +68,37 @@ def read_passphrase(file: str | None, *, is_new: bool) -> bytes:
 
 
 def passphrases_to_try(file: str | None) -> list[bytes]:
-    """Return the passphrase of an existing backup. Releases before 0.3 took a file's bytes, with a byte order mark."""
+    """Return the passphrase of an existing backup, and then what earlier releases made of the same input."""
+    given = _given_passphrase(file, is_new=False)
+    forms = [_as_typed(given)]
     if file is None:
-        return [read_passphrase(None, is_new=False)]
-    data = _passphrase_file(file)
-    forms = dict.fromkeys((secret_bytes(data), data.removesuffix(b"\n").removesuffix(b"\r")))
+        forms.append(given)
+    else:
+        forms.append(secret_bytes(given))  # 0.3 kept blanks
+        forms.append(given.removesuffix(b"\n").removesuffix(b"\r"))  # 0.1 and 0.2 also kept the file's encoding
     if not any(forms):
         raise InputError(_IS_EMPTY)
-    return list(filter(None, forms))
+    return list(dict.fromkeys(filter(None, forms)))
+
+
+def _given_passphrase(file: str | None, *, is_new: bool) -> bytes:
+    if file is not None:
+        return _passphrase_file(file)
+    if VARIABLE in os.environ:
+        return os.fsencode(os.environ[VARIABLE])
+    if not sys.stdin.isatty():
+        raise InputError(f"There is no terminal to ask for the passphrase: give --passphrase-file, or set {VARIABLE}.")
+    text: str = click.prompt("Passphrase of the backup", hide_input=True, confirmation_prompt=is_new, err=True)
+    return text.encode(errors="surrogateescape")
+
+
+def _as_typed(given: bytes) -> bytes:
+    """Return UTF-8 without blanks around it, as restic reads a password file. What is not text keeps its bytes."""
+    found = secret_bytes(given)
+    try:
+        return found.decode().strip().encode()
+    except UnicodeDecodeError:
+        return found
 
 
 def _passphrase_file(file: str) -> bytes:

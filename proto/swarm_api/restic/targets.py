@@ -6,6 +6,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from swarm_api.backup_target_state_pb2 import BackupCredentials, BackupTargetSpec
 from swarm_api.node_backups_pb2 import ResticRepository
+from swarm_api.restic._ssh_keys import has_passphrase, without_blanks
 
 #: The repository with the cluster's state, and the only file of its snapshots: one as `swarm-cli backup` writes it.
 STATE_REPOSITORY = "cluster"
@@ -84,6 +85,10 @@ def _sftp(spec: BackupTargetSpec, credentials: BackupCredentials) -> ResticRepos
     parts = _split(spec.url)
     if not parts.username:
         raise TargetError("The address of an SFTP target needs a user; write sftp://USER@HOST[:PORT]/PATH.")
+    if credentials.ssh_key.startswith("PuTTY-User-Key-File"):
+        raise TargetError("The SSH key is in PuTTY's format; export it from PuTTYgen as an OpenSSH key.")
+    if has_passphrase(credentials.ssh_key):
+        raise TargetError("The SSH key has a passphrase, which nodes cannot type; make a key without one for backups.")
     if "PRIVATE KEY-----" not in credentials.ssh_key:
         raise TargetError("An SFTP target needs a private SSH key; give one that has no passphrase.")
     host_keys = _HOST_KEY.findall(spec.host_key)
@@ -95,7 +100,7 @@ def _sftp(spec: BackupTargetSpec, credentials: BackupCredentials) -> ResticRepos
         port=parts.port or 0,
         user=parts.username,
         folder=parts.path[len("/~/") :] if is_in_home else "/" + parts.path.strip("/"),
-        private_key=credentials.ssh_key,
+        private_key=without_blanks(credentials.ssh_key),
         host_key="\n".join(host_keys),
     )
 

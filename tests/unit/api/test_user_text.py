@@ -63,7 +63,7 @@ def test_settings_and_secrets(save):
     settings = {"config_file": save("c.toml", 'log_level = "debug" # für alle\n')}
     assert load_settings(DaemonSettings, "worker", settings).log_level == "debug"
     assert read_value(save("token", "abc\n"), 100) == "abc"
-    assert read_passphrase(save("words", "correct horse \n"), is_new=True) == b"correct horse "
+    assert read_passphrase(save("words", "correct horse \n"), is_new=True) == b"correct horse"
 
 
 @pytest.mark.long
