@@ -10,6 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults
 from swarm_api.backup_pb2 import BackupHead
 from swarm_api.epochs import epoch_of
+from swarm_api.kinds import name_of
 from swarm_api.node_pb2 import RestoreRequest
 from swarm_api.syntax.quantities import parse_duration
 from swarm_api.text.enums import from_label
@@ -33,11 +34,12 @@ from swarm_cli.local.new_file import new_file
 from swarm_cli.local.password import passphrase_option, passphrases_to_try, read_passphrase
 from swarm_cli.local.target_access import read_target, target_options
 from swarm_cli.render.document import print_document
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.runs import moment
 from swarm_cli.session import current
 
 _RESTORE_S = 180.0
+_NO_VOLUME_DATA = "It holds no volume data; 'swarm-cli backups ls' shows their backups."
 _SHOWN = ("service", "stack", "network", "secret", "config", "node", "task")
 
 
@@ -54,6 +56,8 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
     cluster's certificate authority; the cluster keeps running during the backup. Store the passphrase separately: the
     file cannot be restored without it, and anyone who has both can join your cluster. Use 'swarm-cli restore' to create
     a cluster from the file.
+
+    The file holds no volume data. For those, use 'swarm-cli backups run' or 'swarm-cli volume backup VOLUME FILE'.
     """
     from swarm_api.security.backup_file import write_backup
 
@@ -67,14 +71,36 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
         opened = contextlib.nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force)
         with opened as target:  # first: without it there is no need to ask for a passphrase
             passphrase = read_passphrase(passphrase_file, is_new=True)
+            if not passphrase.decode(errors="surrogateescape").isprintable():
+                warn("The passphrase is not one line of UTF-8 text, so it cannot be typed; keep an exact copy of it.")
             head, state = client.backup()
             target.writelines(write_backup(head, state, passphrase))
             target.flush()
+        _warn_of_name(file)
         said = f"Backed up to {'standard output' if file == '-' else file}: {_contents(head)}."
     if current().format != "table" and (check or file != "-"):
         print_document(head, current().format)
     else:
-        echo(said, err=file == "-" and not check)
+        echo(f"{said} {_NO_VOLUME_DATA}", err=file == "-" and not check)
+
+
+def _warn_of_name(file: str) -> None:
+    """Warn if the file's name suggests that a command for volumes was meant."""
+    from swarm_api.client import ClientError
+
+    from swarm_cli.commands.backups import backups
+
+    taken = f"{file!r} is taken as the name of a file for the cluster's state"
+    if file in backups.commands or file == "list":
+        warn(f"{taken}; the commands for volumes begin with 'swarm-cli backups'.")
+        return
+    name = Path(file).name
+    stems = {name, name.partition(".")[0]}
+    with contextlib.suppress(ClientError):  # whoever may take a backup need not be allowed to list volumes
+        for volume in map(name_of, current().client.volumes.list()):
+            if volume in stems or volume.endswith(f"_{file}"):
+                warn(f"{taken}; to save the volume, run 'swarm-cli volume backup {volume} FILE'.")
+                return
 
 
 def read_backup(file: str, passphrase: bytes) -> BackupHead:

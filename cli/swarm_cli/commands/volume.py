@@ -178,7 +178,14 @@ def _remove_all(names: list[str], *, force: bool, node: str = "") -> None:
 @volume.command("move")
 @click.argument("names", nargs=-1, type=VOLUME, metavar="VOLUME...")
 @click.argument("node", type=NODE)
-@click.option("--from", "source", type=NODE, default="", help="Node to move from, if the volume has data on several.")
+@click.option(
+    "--from",
+    "--from-node",
+    "source",
+    type=NODE,
+    default="",
+    help="Node to move from, if the volume has data on several.",
+)
 @wait_options
 def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Move volumes, and the tasks that use them, to another node.
@@ -230,7 +237,14 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
     "--node", type=NODE, default="", help="Node to restore to; required unless the volume has data on exactly one."
 )
 @click.option("--force", "-f", is_flag=True, help="Replace the volume's existing files.")
-@click.option("--from", "source", type=NODE, default="", help="Node whose lost copy to replace, if there are several.")
+@click.option(
+    "--from",
+    "--from-node",
+    "source",
+    type=NODE,
+    default="",
+    help="Node whose lost copy to replace, if there are several.",
+)
 def restore(name: str, file: IO[bytes], node: str, source: str, force: bool) -> None:
     """Restore a .tar.gz file into a volume that no task uses.
 

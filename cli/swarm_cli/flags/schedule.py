@@ -19,7 +19,7 @@ def schedule_options() -> list[Callable[[Any], Any]]:
         option(
             "--schedule", metavar="CRONTAB", help="Run the job on a schedule, such as '*/5 * * * *'; '' removes it."
         ),
-        option("--time-zone", metavar="ZONE", help="IANA time zone of the schedule. Default: UTC."),
+        option("--time-zone", "--timezone", metavar="ZONE", help="IANA time zone of the schedule. Default: UTC."),
         option(
             "--concurrency",
             type=enum_choice(CronSchedule.Concurrency),

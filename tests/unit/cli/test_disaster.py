@@ -83,6 +83,21 @@ def test_a_backup_is_a_private_file_with_all_there_is(
     assert sorted(p.name for p in tmp_path.iterdir() if "backup" in p.name) == ["cluster.backup"]
 
 
+@pytest.mark.parametrize(
+    ("name", "meant"),
+    [("ls", "'swarm-cli backups'"), ("shop_data.tar.gz", "volume backup shop_data"), ("data", "backup shop_data")],
+)
+def test_a_backup_that_was_meant_for_a_volume_says_what_it_is(
+    backed_up, swarm, tmp_path, passphrase, monkeypatch, name, meant
+):
+    monkeypatch.chdir(tmp_path)
+    swarm("volume", "create", "shop_data")
+    done = swarm("cluster", "backup", name, *passphrase)
+    assert done.code == 0
+    assert "no volume data" in done.out
+    assert meant in done.err
+
+
 def test_the_passphrase_may_come_from_the_environment(
     backed_up: ServedCluster, swarm: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,7 +19,9 @@ from swarm_cli.session import current
 
 @click.command()
 @click.argument("volume", required=False)
-@click.option("--from-node", metavar="NODE", help="Restore all data of a lost node; with VOLUME, that node's copy.")
+@click.option(
+    "--from-node", "--from", metavar="NODE", help="Restore all data of a lost node; with VOLUME, that node's copy."
+)
 @click.option("--all", is_flag=True, help="Restore all data that are out of reach.")
 @click.option("--at", type=MOMENT, help="Use the latest backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
 @click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")

@@ -46,7 +46,7 @@ def _place(series: BackupSeries) -> str:
 @click.command()
 @click.option("--target", metavar="NAME", help="Target (default: the first that was added).")
 @click.option("--schedule", metavar="CRON", help="When backups are taken.")
-@click.option("--timezone", "time_zone", metavar="ZONE", help="Time zone of the schedules.")
+@click.option("--timezone", "--time-zone", "time_zone", metavar="ZONE", help="Time zone of the schedules.")
 @click.option("--keep", type=parse_retention, metavar="RULES", help="Which backups stay: 7, or daily=7,weekly=4.")
 @click.option("--test", "test_schedule", metavar="CRON", help="When test restores run.")
 @click.option("--off", is_flag=True, help="Back up only data that have x-backup.")

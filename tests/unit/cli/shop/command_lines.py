@@ -143,7 +143,8 @@ OF_ADMINS = _lines("""
     backup-target sync
     backup-target update offsite --url /moved
     backup state.backup --passphrase-file text
-    backups default --schedule @daily
+    cluster backup state.backup --passphrase-file text
+    backups default --schedule @daily --time-zone UTC
     join-token create --uses 1
     join-token ls
     join-token manager
@@ -229,7 +230,16 @@ REFUSED = {
 
 #: These are not run, by the reason.
 LEFT_OUT = {
-    "They change this machine's daemon and data.": ("init", "join", "leave", "rejoin", "restore", "recover", "unlock"),
+    "They change this machine's daemon and data.": (
+        "init",
+        "join",
+        "leave",
+        "rejoin",
+        "restore",
+        "cluster restore",
+        "recover",
+        "unlock",
+    ),
     "They change other machines over ssh.": (
         "cluster up",
         "cluster add",
