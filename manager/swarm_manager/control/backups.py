@@ -1,7 +1,9 @@
 """Lists the backups of volumes and folders, and asks for new ones."""
 
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
+    AcceptBackupRequest,
+    AcceptBackupResponse,
     CancelBackupsRequest,
     CancelBackupsResponse,
     ListBackupsRequest,
@@ -20,8 +22,9 @@ from swarm_manager.control.permitted import require, sees
 from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
+from swarm_manager.core.backups.doubts import accept
 from swarm_manager.core.backups.moments import join_runs, taken_together
-from swarm_manager.core.backups.policies import Covered, covered_copies, target_of, with_defaults
+from swarm_manager.core.backups.policies import Covered, covered_copies, series_named, target_of, with_defaults
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.schedule.volume_work import Work
@@ -32,6 +35,7 @@ from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.lookup import first_few
 from swarm_manager.time_zones import zone_of
 
 
@@ -85,6 +89,41 @@ class BackupsRpcs(ServicerBase):
             return reply
 
         return await write(self._store, request, CancelBackupsResponse, decide)
+
+    async def AcceptBackup(self, request: AcceptBackupRequest) -> AcceptBackupResponse:
+        """Let a doubtful backup count as good. Nothing expires before the next backup."""
+
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> AcceptBackupResponse:
+            series, record = _doubtful(view, request)
+            require(view, ["update"], VOLUME.noun, series.spec.owner)
+            changed = copy_of(series)
+            accept(changed, record.snapshot_id)
+            changes.update(changed)
+            return AcceptBackupResponse(record=record)
+
+        return await write(self._store, request, AcceptBackupResponse, decide)
+
+
+def _doubtful(view: View, request: AcceptBackupRequest) -> tuple[BackupSeries, BackupRecord]:
+    found: list[tuple[BackupSeries, BackupRecord]] = []
+    for series in filter(sees(view), series_named(view, request.volume)):
+        if request.snapshot_id:
+            found += [(series, record) for record in series.records if record.snapshot_id == request.snapshot_id]
+        elif series.records:
+            found.append((series, series.records[-1]))
+    if not found:
+        what = f"snapshot {request.snapshot_id[:64]!r}" if request.snapshot_id else "backup"
+        remedy = Remedy(action="Choose a recorded one.", cli="'swarm-cli backups ls VOLUME' lists them")
+        raise NotFoundError(f"There is no {what} of {request.volume[:200]!r}", remedy)
+    doubtful = [(series, record) for series, record in found if record.doubts]
+    if not doubtful:
+        what = f"Snapshot {request.snapshot_id}" if request.snapshot_id else "The latest backup"
+        raise RefusedError(f"{what} of {request.volume} is not doubtful, so there is nothing to accept.")
+    if len(doubtful) > 1:
+        listed = first_few([f"{record.snapshot_id} on {record.node_name}" for _, record in doubtful])
+        remedy = Remedy(action="Name one of these snapshots.", cli="name one with --snapshot")
+        raise RefusedError(f"Several copies of {request.volume} have a doubtful backup: {listed}", remedy)
+    return doubtful[0]
 
 
 def _work_named(view: View, name: str) -> set[str]:
