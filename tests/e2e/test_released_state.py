@@ -100,7 +100,7 @@ def restore(sample: Sample, release: str, *source: str) -> None:
     """Restore the cluster, and assert that only its former manager has changed."""
     sample.swarm.cli("restore", *source, "--passphrase-file", "/run/shop/secret", "--advertise-addr", ADDRESS)
     demoted = ["node ls: *.role was 'manager' and is 'worker'", "node ls: *.manager_address was *"]
-    assert_is_whole(sample, release, *demoted)
+    assert_is_whole(sample, release, *demoted, "node ls: *.spec.hostname was *")  # the new node has its name
 
 
 def remove_old_node(sample: Sample, release: str) -> None:

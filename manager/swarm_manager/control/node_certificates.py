@@ -61,7 +61,7 @@ class NodeCertificateRpcs(ServicerBase):
             node.status.state = NodeState.NODE_STATE_UNKNOWN
             node.status.message = "Joined; its daemon has not reported yet."
             node.status.since.CopyFrom(changes.now)
-            renamed = name_node(snapshot, node, request.hostname)
+            renamed = name_node(snapshot, node, request.hostname, changes.now)
             if renamed is not None:
                 changes.update(renamed)
             cluster = copy_of(cluster_of(snapshot))

@@ -14,6 +14,7 @@ from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.copies import Copy, copy_on, place_of
 from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.ways_out import nodes_with_other_data
+from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -30,6 +31,11 @@ def is_up(view: View, node_id: str) -> bool:
 def is_away(view: View, copy: Copy) -> bool:
     """Say whether the copy is out of reach, or will be unless its node connects again."""
     return is_out_of_reach(view, copy) or not is_up(view, copy.node_id)
+
+
+def names_of_place(view: View, copy: Copy) -> set[str]:
+    """Return the name of the copy's node, and the one that it has passed to a new machine."""
+    return {place_of(view, copy), former_name(view, copy.node_id)} - {""}
 
 
 def mounted_together(copies: Sequence[Covered]) -> list[list[Covered]]:
@@ -77,7 +83,13 @@ def choose_node(
     def rank(node_id: str) -> tuple[bool, bool, bool, int, str]:
         has_old_files = any(node_id in covered.volume.given_up_node_ids for covered in group)
         load = view.load_of(node_id).tasks + sum(node_id == other for _, other in taken)
-        return has_old_files, node_id not in tried, view.name_of_node(node_id) != place_of(view, old), load, node_id
+        return (
+            has_old_files,
+            node_id not in tried,
+            view.name_of_node(node_id) not in names_of_place(view, old),
+            load,
+            node_id,
+        )
 
     reasons = []
     ranked = sorted((node_id for node_id in view.nodes if not view.facts[node_id].refusal), key=rank)
@@ -102,7 +114,7 @@ def left_files(covered: Covered) -> bool:
 def misfits(view: View, group: Sequence[Covered], node_id: str) -> Iterator[str]:
     """Yield the rest of a sentence about the node for each service of the data that could not use them there."""
     for covered in (covered for covered in group if covered.copy.node_id != node_id):
-        is_successor = view.name_of_node(node_id) == place_of(view, covered.copy)
+        is_successor = view.name_of_node(node_id) in names_of_place(view, covered.copy)
         for task in _tasks(view, covered):
             service, bare = view.services[task.service_id], copy_of(task)
             del bare.spec.container.mounts[:]

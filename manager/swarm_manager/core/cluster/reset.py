@@ -8,15 +8,18 @@ would revoke their certificates and stop their tasks.)
 from dataclasses import dataclass
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.kinds import Stored, is_removed
+from swarm_api.kinds import Stored, is_removed, kind_of
 from swarm_api.objects_pb2 import OBJECT_KIND_CLUSTER, OBJECT_KIND_NODE, OBJECT_KIND_VOLUME, Node, Restoration
+from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeRole, NodeState
 
+from swarm_manager.core.backups.restored_state import settled
 from swarm_manager.core.events.clusters import restored
 from swarm_manager.core.orchestrate.volume_removal import give_up
+from swarm_manager.core.state.node_names import REPLACEABLE_S
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.core.state.transaction import Transaction
 
 NOT_RETURNED = "Not seen since the cluster was restored: run 'swarm-cli rejoin' on it."
@@ -51,6 +54,9 @@ def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
         txn.put(OBJECT_KIND_CLUSTER, _stamped(cluster, reset))
     txn.clock_ns = max(before.clock_ns, ns(reset.restoration.restored_at))
     wall_time_ns = txn.clock_ns + txn.wall_ahead_ns
+    if reset.restoration.HasField("taken_at"):
+        for changed in list(settled(txn, wall_time_ns // SECOND_NS)):
+            txn.put(kind_of(changed).number, _stamped(changed, reset))
     if before.cluster is not None:
         event = restored(before.cluster, reset.restoration, wall_time_ns, reset.index)
         txn.events = txn.events.appended([event.SerializeToString()])
@@ -77,6 +83,8 @@ def _as_worker(node: Node, reset: ClusterReset) -> Node:
     changed.spec.role = NodeRole.NODE_ROLE_WORKER  # `role` is its certificate's, and follows when it returns
     changed.manager_address = ""
     is_restored = reset.restoration.HasField("nodes_due")
+    if is_restored and not (has_left(node) or node.HasField("former_spec")):
+        changed.replaceable_until.seconds = reset.restoration.restored_at.seconds + REPLACEABLE_S
     if is_restored and node.status.state == NodeState.NODE_STATE_READY:
         changed.status.state = NodeState.NODE_STATE_DISCONNECTED
         changed.status.message = NOT_RETURNED

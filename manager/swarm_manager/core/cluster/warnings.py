@@ -169,7 +169,7 @@ def _about_certificate(view: View, node: Node, now_ns: int) -> str:
 
 def _about_claims(node: Node) -> str:
     """What the machine says of itself and placement does not believe."""
-    if has_left(node):
+    if has_left(node) or node.HasField("former_spec"):
         return ""
     name = node_name(node)
     if changes := ", ".join(unaccepted(node)):

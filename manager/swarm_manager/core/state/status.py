@@ -23,7 +23,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.state.machine import record_state
-from swarm_manager.core.state.node_names import name_node
+from swarm_manager.core.state.node_names import name_node, note_return
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, readable_ns
@@ -90,7 +90,9 @@ def node_seen(view: View, node_id: str, description: NodeDescription, address: s
     if address:
         new.status.address = address
     _set_state(new, NodeState.NODE_STATE_READY, "", now)
-    changes = _accept_first(view, new, node.description.hostname or description.hostname)
+    changes = _accept_first(view, new, node.description.hostname or description.hostname, now)
+    if (heir := note_return(view, new)) is not None:
+        changes += _update(view.nodes[heir.id], heir)
     if node.description.boot_id and description.boot_id not in ("", node.description.boot_id):
         changes += _interrupt_unstarted(view, node_id, now)
     return [*changes, *_update(node, new)]
@@ -121,9 +123,9 @@ def _refuse_taken_key(view: View, node: Node) -> None:
         node.description.overlay_key_error = "Another node has the same key: remove this node's overlay.key."
 
 
-def _accept_first(view: View, node: Node, hostname: str) -> list[Change]:
+def _accept_first(view: View, node: Node, hostname: str, now: Timestamp) -> list[Change]:
     """Accept what the machine says of itself where nothing was accepted yet; returns the changes to other nodes."""
-    renamed = None if node.accepted.hostname else name_node(view, node, hostname)
+    renamed = None if node.accepted.hostname else name_node(view, node, hostname, now)
     if not node.accepted.address:
         node.accepted.address = node.status.address
     if not node.accepted.HasField("resources") and not node.description.engine_error:

@@ -1,0 +1,67 @@
+"""Brings a restored state in line with what has happened since it was copied.
+
+The cluster may have been lost at any moment: work that the state shows as under way has long ended, in a way that no
+one knows, and a target may have backups that the state does not.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.kinds import Stored, name_of
+from swarm_api.objects_pb2 import Volume, VolumeMove
+from swarm_api.states import is_moving
+
+from swarm_manager.core.backups.policies import is_restoring, series_named
+from swarm_manager.core.backups.restores import end
+from swarm_manager.core.schedule.copies import Copy, adopt, copy_on
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+_INTERRUPTED = "The cluster's state was restored meanwhile; look at the data before you try again."
+
+
+def settled(view: View, now_s: int) -> Iterator[Stored]:
+    """Yield what changes so that no old work holds up a restore, and each target is read before it is written."""
+    for volume in view.volumes.values():
+        if (changed := _settled_volume(view, volume)) != volume:
+            yield changed
+    for series in map(copy_of, view.backup_series.values()):
+        series.ClearField("run")
+        if series.test.id:
+            series.ClearField("test")
+        if is_restoring(series):
+            end(series.restore, now_s, _INTERRUPTED)
+        if series != view.backup_series[series.id]:
+            yield series
+    for target in map(copy_of, view.backup_targets.values()):
+        target.is_unread, target.state.error = True, ""
+        yield target
+
+
+def _settled_volume(view: View, volume: Volume) -> Volume:
+    changed = copy_of(volume)
+    if is_moving(volume):  # either copy may be the good one by now, so neither becomes a leftover
+        changed.move.phase, changed.move.message = VolumeMove.PHASE_FAILED, _INTERRUPTED
+    for series in series_named(view, name_of(volume)):
+        copy = copy_on(changed, series.restore.node_id)
+        # The scheduler gives its own planned copies an id. One without waits for a dump, and must not begin empty.
+        if copy is not None and copy.state == Copy.STATE_PLANNED and series.restore.loads and not copy.id:
+            adopt(copy, copy.node_id)
+    return changed
+
+
+def caught_up(own: BackupSeries | None, later: BackupSeries, target_id: str) -> BackupSeries:
+    """Return the series with the backups that a later copy of the state has in a target."""
+    series = copy_of(own or BackupSeries(id=later.id, spec=later.spec, since_s=later.since_s))
+    theirs = [record for record in later.records if record.target_id == target_id]
+    known_until_s = max((record.taken_s for record in theirs), default=0)
+    ours = [record for record in series.records if record.target_id != target_id or record.taken_s > known_until_s]
+    set_records(series, [*ours, *theirs])
+    return series
+
+
+def set_records(series: BackupSeries, records: Iterable[BackupRecord]) -> None:
+    """Give the series these records, the oldest first."""
+    ordered = sorted(map(copy_of, records), key=lambda record: record.taken_s)
+    del series.records[:]
+    series.records.extend(ordered)
