@@ -8,7 +8,7 @@ import io
 import json
 import tarfile
 import zlib
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, NamedTuple, cast
@@ -153,11 +153,24 @@ def pieces_of(file: IO[bytes]) -> Iterator[bytes]:
 
 def loadable(config: bytes, files: Mapping[str, Path]) -> Iterator[bytes]:
     """An archive of one image without a name.  `files` has layers by digest; the engine must have the others."""
+    yield from _first_entries(config)
+    yield from _last_entries({digest.removeprefix("sha256:"): path for digest, path in files.items()})
+
+
+def whole_archive(manifest: ImageManifest, read_layer: Callable[[str], Iterable[bytes]]) -> Iterator[bytes]:
+    """Yield such an archive with all layers, and with the manifest as its first entry."""
+    yield from _entry("manifest.pb", manifest.ByteSize(), [manifest.SerializeToString()])
+    yield from _first_entries(manifest.config)
+    for digest, size_bytes in sizes_of(manifest).items():
+        yield from _entry(digest.removeprefix("sha256:"), size_bytes, read_layer(digest))
+    yield from _last_entries({})
+
+
+def _first_entries(config: bytes) -> Iterator[bytes]:
     layers = [digest.removeprefix("sha256:") for digest in layers_of(config)]
     index = json.dumps([{"Config": "config.json", "RepoTags": None, "Layers": layers}]).encode()
     yield from _entry("manifest.json", len(index), [index])
     yield from _entry("config.json", len(config), [config])
-    yield from _last_entries({digest.removeprefix("sha256:"): path for digest, path in files.items()})
 
 
 def loadable_layout(config: bytes, files: Mapping[str, Path], blobs: Mapping[str, Blob]) -> Iterator[bytes]:

@@ -18,13 +18,17 @@ from swarm_api.images_pb2 import (
     UploadImageRequest,
     UploadImageResponse,
 )
-from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.node_backups_pb2 import StoredSnapshot
+from swarm_api.node_images_pb2 import FetchImageRequest, ImageSnapshotRequest, OfferImageRequest
+from swarm_api.restic.errors import ResticError
+from swarm_api.restic.repository import Restic, commit
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
+from swarm_worker.images.snapshots import IMAGE_FILE, ImageReader, send_image
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
@@ -157,10 +161,7 @@ class ImageService:
 
     async def FetchImage(self, request: FetchImageRequest) -> AsyncIterator[ImageProgress]:
         """Get an image from other nodes, and name it."""
-        # The id behind an unpinned name may be a worker's choice.
-        is_trusted = bool(digest_in(request.name)) or not request.name.startswith(SPARE_PREFIX)
-        if not (is_trusted or self._trusts_workers):
-            raise RefusedError("The node takes no spare copy of an unpinned image, because of image_names_from.")
+        is_trusted = self._admit(request.name)
         texts: asyncio.Queue[str] = asyncio.Queue()
         fetching = asyncio.create_task(self.fetch(request.id, request.sources, texts.put_nowait, is_trusted=is_trusted))
         fetching.add_done_callback(lambda _: texts.put_nowait(""))
@@ -179,6 +180,40 @@ class ImageService:
             missing = [UploadImageResponse.Layer(digest=layer.digest, offset=layer.offset) for layer in layers]
             yield UploadImageResponse(missing=missing)
             await receive_in_order(layers, (request.data async for request in requests))
+
+    async def StoreImage(self, request: ImageSnapshotRequest) -> StoredSnapshot:
+        """Store an image in a backup target."""
+        try:
+            async with Restic(request.repository).storing(IMAGE_FILE, [request.name]) as restic:
+                await restic.on_thread(send_image, self.store, request.id, restic)
+                return await commit(restic)
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
+
+    async def RestoreImage(self, request: ImageSnapshotRequest) -> ImageOnNode:
+        """Get an image from a backup target, and name it."""
+        is_trusted = self._admit(request.name)
+        try:
+            async with Restic(request.repository).loading(request.snapshot_id, IMAGE_FILE) as restic:
+                reader = await restic.on_thread(ImageReader, restic, request.id)
+                if not is_trusted:
+                    require_distinct_layers(reader.manifest.config)
+                async with self._received(reader.manifest) as layers:
+                    await restic.on_thread(reader.fill, {layer.digest: layer.path for layer in layers})
+                    for layer in () if is_trusted else layers:
+                        await in_thread(require_plain_layer, layer.path)
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
+        await in_thread(self.store.name, request.id, request.name)
+        await self.describe()
+        return ImageOnNode(name=request.name, id=request.id)
+
+    def _admit(self, name: str) -> bool:
+        """Say whether a copy of this name is trusted: the id behind an unpinned name may be a worker's choice."""
+        is_trusted = bool(digest_in(name)) or not name.startswith(SPARE_PREFIX)
+        if not (is_trusted or self._trusts_workers):
+            raise RefusedError("The node takes no spare copy of an unpinned image, because of image_names_from.")
+        return is_trusted
 
     @asynccontextmanager
     async def _received(self, manifest: ImageManifest) -> AsyncIterator[list[Layer]]:
