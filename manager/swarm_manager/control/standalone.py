@@ -30,6 +30,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
+from swarm_manager.core.backups.renamed_containers import renamed_records
 from swarm_manager.core.orchestrate.standalone import is_drained, is_over, task_of
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -103,6 +104,9 @@ class StandaloneRpcs(ContainerReadRpcs, PreparingServicer):
                 if service.pending_delete and verb != "remove":
                     raise RefusedError(f"Container {name_of(service)} is being removed.")
                 changes.update(changed)
+            if name_of(changed) != name_of(service):
+                for record in renamed_records(snapshot, service, name_of(changed)):
+                    changes.follow(record)
             return ContainerChange(id=hex_id(service.id), unchanged=changed == service)
 
         return await write(self._store, request, ContainerChange, decide)

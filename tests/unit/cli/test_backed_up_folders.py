@@ -5,14 +5,19 @@ from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import MountSources
-from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_SHARED, FoundData
+from swarm_api.standalone_pb2 import CreateContainerRequest, SetContainerRunRequest, UpdateContainerRequest
+from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_SHARED, FoundData, Mount
+from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.orchestrate.data_search import answered, questions
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
 from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.manager import stores
+from tests.unit.served_cluster import in_background
 
 pytestmark = pytest.mark.long
 
@@ -143,3 +148,36 @@ def test_a_series_of_the_previous_release_gives_a_stopped_service_its_folder():
     cluster.update("db", replicas=1)
     cluster.run()
     assert cluster.nodes_of("db") == ["n2"]
+
+
+def begin_series(cluster):
+    for found in covered_copies(cluster.core.snapshot):
+        cluster.put(current_series(cluster.core.snapshot, found, f"of-{found.volume.id}", 0))
+
+
+def test_another_namespace_does_not_continue_the_series(shop, cluster, swarm):
+    set_default(swarm)
+    shop.up(db=[LONG])
+    there = ("--constraint", f"node.hostname=={nodes(cluster)[1]}", "--mount", f"type=bind,source={PATH},target=/d")
+    begin_series(cluster)
+    swarm("stack", "rm", "shop")
+    swarm("service", "create", "-d", "--name", "blog_db", *there, "app")
+    assert [(found.service, found.series) for found in covered_copies(cluster.core.snapshot)] == [("blog_db", None)]
+
+
+def test_a_renamed_container_keeps_the_backups_of_its_data(shop, cluster, swarm):
+    async def ask(request):
+        set_caller(LOCAL_ADMIN, method := type(request).__name__.removesuffix("Request"))
+        await getattr(StandaloneRpcs(cluster), method)(request)
+
+    set_default(swarm)
+    mounts = [Mount(source=PATH, target="/d"), Mount(type=Mount.TYPE_VOLUME, source="data", target="/e")]
+    spec = {"annotations": {"name": "old"}, "task": {"container": {"image": "app", "mounts": mounts}}}
+    for request in (CreateContainerRequest(spec=spec), SetContainerRunRequest(container="old")):
+        in_background(ask(request)).result()
+    cluster.run(1)
+    begin_series(cluster)
+    in_background(ask(UpdateContainerRequest(container="old", name="new"))).result()
+    cluster.run(1)
+    kept = [(found.service, found.series.spec.owner) for found in covered_copies(cluster.core.snapshot) if found.policy]
+    assert kept == [("new", "new"), ("new", "data")]

@@ -11,6 +11,8 @@ from swarm_api.spec.stack_parts import StackRemoval
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, Mount, TaskState, UpdateConfig
+from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.state.objects import copy_of
@@ -186,3 +188,23 @@ def test_down_deletes_them_even_if_they_are_written_meanwhile() -> None:
     late = write(cluster, second, TASK_STATE_SHUTDOWN)
     cluster.run()
     assert [name_of(volume) for volume in cluster.snapshot.volumes.values() if volume.removal.node_ids] == [late]
+
+
+def test_the_next_volume_of_a_slot_continues_its_backups() -> None:
+    spec = database()
+    spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, target="/data/")
+    spec.backups.add(path="/data/")
+    cluster, task = started(spec)
+    write(cluster, task)
+    cluster.run(30)
+    (first,) = covered_copies(cluster.snapshot)
+    assert first.policy is not None
+    cluster.put(current_series(cluster.snapshot, first, "series", 0))
+    cluster.remove("db")
+    cluster.run(30)
+    cluster.commit([Change(kind=VOLUME.number, id=first.volume.id, delete=True)])
+    cluster.create(spec)
+    cluster.run(30)
+    write(cluster, cluster.running("db")[0])
+    cluster.run(30)
+    assert [covered.series and covered.series.id for covered in covered_copies(cluster.snapshot)] == ["series"]

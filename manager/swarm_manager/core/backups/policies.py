@@ -7,7 +7,8 @@ from fnmatch import fnmatchcase
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.kinds import BACKUP_TARGET, SERVICE, is_removed, name_of
+from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
+from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, commands_of
 from swarm_api.spec.host_paths import canonical, data_folder
@@ -19,6 +20,7 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
+from swarm_manager.core.schedule.folders import folder_user
 from swarm_manager.core.schedule.volume_work import is_restoring as is_restoring
 from swarm_manager.core.state.snapshot import View
 
@@ -44,7 +46,7 @@ def covered_copies(view: View) -> list[Covered]:
     found: list[Covered] = []
     for name, volume in sorted(volumes.items()):
         if not has_options(volume) and not is_removed(volume):
-            series_by_node = series_of_copies(volume, series_by_name[name])
+            series_by_node = series_of_copies(volume, _candidates(view, volume, series_by_name[name]))
             copies = filter(holds_data, volume.data)
             found += filter(None, (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies))
     return found
@@ -79,6 +81,36 @@ def series_named(view: View, name: str) -> list[BackupSeries]:
     """Return the series of all copies of a volume or folder."""
     named = (series for series in view.backup_series.values() if name_of(series) == name)
     return sorted(named, key=lambda series: (series.spec.node_name, series.id))
+
+
+def _candidates(view: View, volume: Volume, named: list[BackupSeries]) -> list[BackupSeries]:
+    """Return the series that the volume's copies may continue, given those of its name."""
+    if is_folder(volume):
+        return [series for series in named if not _has_changed_hands(view, volume, series.spec.owner)]
+    origin = volume.anonymous
+    if named or not origin.heir or origin.heir != origin.service:
+        return named
+    # The engine names each anonymous volume anew, but for a stack's user it is the same slot and path.
+    users = {user for copy in volume.data for user in copy.users}
+    node_ids = {copy.node_id for copy in volume.data}
+    return [
+        series
+        for series in view.backup_series.values()
+        if series.spec.anonymous_target == origin.target
+        and users.intersection(series.spec.users)
+        and (origin.slot or series.spec.node_id in node_ids)
+        and view.named(VOLUME, name_of(series)) is None
+        and not is_restoring(series)
+    ]
+
+
+def _has_changed_hands(view: View, folder: Volume, owner: str) -> bool:
+    """Say whether the folder is left to other namespaces, whose data the owner of its backups must not get."""
+    if any(folder_user(owner) in copy.users for copy in folder.data):  # then the deploys say whose it is
+        return False
+    services = filter(None, (view.named(SERVICE, name) for copy in folder.data for name in services_of(copy)))
+    mounting = (service for service in map(_as_admitted, services) if any(_mounts_of(service, folder)))
+    return all(namespace_of(name_of(service)) != namespace_of(owner) for service in mounting)
 
 
 def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:

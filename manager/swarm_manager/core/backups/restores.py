@@ -28,6 +28,7 @@ from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
 from swarm_manager.core.orchestrate.lost_copies import restored
 from swarm_manager.core.schedule.copies import Copy, copy_on, note_given_up, place_of
+from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
 from swarm_manager.core.schedule.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -97,6 +98,8 @@ def check(view: View, restore: BackupRestore) -> None:
         raise RestoreError(f"Node {view.name_of_node(restore.node_id)} went down during the restore; restore again.")
     if work_on(view, volume) in (Work.MOVE, Work.REMOVAL):  # a leader of an earlier release may have let it begin
         raise RestoreError(why_held(view, volume))
+    if stops_tasks(restore) and is_used_elsewhere(view, volume, restore.node_id):
+        raise RestoreError(f"Tasks on other nodes write the shared folder {name}; stop their services first.")
     if has_options(volume):
         raise RestoreError(f"Volume {name} has a driver or options; restore it under a new name.")
     if restore.phase == BackupRestore.PHASE_LOADING or restore.source_node_id == restore.node_id:

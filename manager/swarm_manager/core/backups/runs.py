@@ -35,6 +35,7 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
     if copy.node_id in view.nodes or copy.node_id != spec.node_id:
         spec.node_id, spec.node_name = copy.node_id, place_of(view, copy)
     spec.users[:] = copy.users
+    spec.anonymous_target = volume.anonymous.target
     return series
 
 

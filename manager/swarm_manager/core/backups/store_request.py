@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.runs import obstacles, tasks_with
+from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
 from swarm_manager.core.state.snapshot import View
 
 
@@ -28,8 +29,8 @@ def ready_copy(view: View, series: BackupSeries) -> Covered:
     if why := next(obstacles(view, covered), None):
         raise BackupError(why)
     if series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP:
-        if not covered.volume.id:
-            raise BackupError("The folder holds no service on its node, so a stopped one could leave; use 'pause'.")
+        if is_used_elsewhere(view, covered.volume, covered.copy.node_id):
+            raise BackupError("Tasks on several nodes write this shared folder; run them on one, or use 'live'.")
         for task in tasks_with(view, name_of(series), series.spec.node_id):
             service = view.services.get(task.service_id)
             if task.spec.HasField("standalone") or (service and is_job(service.spec)):

@@ -14,7 +14,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
-from swarm_api.states import is_wanted
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import PATH_KIND_SHARED
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
@@ -80,7 +80,7 @@ def _tie_slots(txn: PlanningTransaction, service: Service, folder: Volume) -> No
     name = name_of(service)
     tasks = _started_tasks(txn, service, name_of(folder))
     for task in tasks:
-        _follow_task(txn, folder, task)
+        _follow_task(txn, folder, name, task)
     wanted = {task.slot for task in txn.tasks_of_service(service.id).values() if is_wanted(task)}
     for copy in list(folder.data):
         if tasks and not holds_slots(copy):
@@ -107,9 +107,8 @@ def _started_tasks(view: View, service: Service, path: str) -> list[Task]:
     return list(latest.values())
 
 
-def _follow_task(txn: PlanningTransaction, folder: Volume, task: Task) -> None:
+def _follow_task(txn: PlanningTransaction, folder: Volume, name: str, task: Task) -> None:
     """Tie the task's slot to its node: a backup must have the data that the service really uses."""
-    name = task.service_annotations.name
     user = f"{name}/{task.slot}"
     former = next((copy for copy in folder.data if task.slot and user in copy.users), None)
     if former is None and sum(len(copy.users) for copy in folder.data) >= MAX_USERS:
@@ -133,24 +132,26 @@ def _follow_task(txn: PlanningTransaction, folder: Volume, task: Task) -> None:
 
 
 def _inherit_ties(view: View, service: Service, folder: Volume) -> None:
-    """Give a new service the copies of removed services of its stack, as after a rename."""
-    name, stack = name_of(service), service.spec.annotations.labels.get(STACK_LABEL)
-    if not stack:
-        return
+    """Give a new service the copies of those whose place it takes."""
+    name = name_of(service)
     rules = NodeRules(service)
     taken = {0}.union(*(tied_slots(copy, name) for copy in folder.data))
     for copy in sorted(folder.data, key=lambda copy: -ns(copy.created_at)):
         if copy.node_id in view.nodes and not rules.allow(view.nodes[copy.node_id]):
             continue
-        formers = (other for other in services_of(copy) if is_in(stack, other) and _is_removed(view, other))
+        formers = (other for other in services_of(copy) if _may_replace(view, service, other))
         for slot in sorted({slot for former in formers for slot in tied_slots(copy, former)} - taken):
             tie(copy, name, slot)
             taken.add(slot)
 
 
-def _is_removed(view: View, name: str) -> bool:
-    service = view.named(SERVICE, name)
-    return service is None or service.pending_delete
+def _may_replace(view: View, service: Service, name: str) -> bool:
+    """Say whether the named one is a removed service of the same stack, or both are containers."""
+    other = view.named(SERVICE, name)
+    if is_standalone(service):  # docker compose makes the next container under another name, while the old one exists
+        return other is not None and is_standalone(other)
+    stack = service.spec.annotations.labels.get(STACK_LABEL, "")
+    return bool(stack) and is_in(stack, name) and (other is None or other.pending_delete)
 
 
 def _follow_old_series(txn: PlanningTransaction, service: Service, folder: Volume) -> None:

@@ -6,12 +6,13 @@ mount is written nor on the API that made the service. `orchestrate/backed_up_fo
 
 from collections.abc import Collection
 
-from swarm_api.kinds import VOLUME
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Volume
-from swarm_api.spec.written_data import NO_IDENTITY
-from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_UNKNOWN
+from swarm_api.spec.written_data import NO_IDENTITY, written_data
+from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNKNOWN
 
 from swarm_manager.core.schedule.copies import Copy, copies_of
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
 
@@ -37,6 +38,16 @@ def tied_copies(view: View, path: str, service: str) -> list[Copy]:
     """Return the copies of the folder that hold a slot of the service."""
     copies = copies_of(view, view.named(VOLUME, path))
     return [copy for copy in copies if holds_slots(copy) and tied_slots(copy, service)]
+
+
+def is_used_elsewhere(view: View, folder: Volume, node_id: str) -> bool:
+    """Say whether tasks on other nodes have the same files, so that stopping this node's leaves them in use."""
+    shared = {copy.node_id for copy in folder.data if copy.path_kind == PATH_KIND_SHARED}
+    if node_id not in shared:
+        return False
+    others = (other for other in shared - {node_id} if not view.node_is_gone(other))
+    tasks = (task for other in others for task in view.tasks_on_node(other).values() if is_live(task))
+    return any(name_of(folder) in written_data(task.spec) for task in tasks)
 
 
 def tie(copy: Copy, service: str, slot: int) -> None:

@@ -1,0 +1,32 @@
+"""A container that is renamed keeps its data and their backups, whose records know it by its name."""
+
+from collections.abc import Iterator
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service, Volume
+
+from swarm_manager.core.backups.policies import series_named
+from swarm_manager.core.schedule.inherited_mounts import kept_for
+from swarm_manager.core.schedule.volumes import records_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def renamed_records(view: View, container: Service, new_name: str) -> Iterator[Volume | BackupSeries]:
+    """Yield the records that change when the container gets this name."""
+    old_name = name_of(container)
+    mounted = (volume for mount in container.spec.task.container.mounts for volume in records_of(view, mount))
+    for known in {volume.id: volume for volume in (*mounted, *kept_for(view, container))}.values():
+        volume = copy_of(known)
+        if volume.anonymous.service == old_name:
+            volume.anonymous.service = new_name
+        for copy in volume.data:
+            users = (f"{new_name}/1" if user == f"{old_name}/1" else user for user in copy.users)
+            copy.users[:] = list(dict.fromkeys(users))
+        if volume != known:
+            yield volume
+        for series in map(copy_of, series_named(view, name_of(volume))):
+            if series.spec.owner == old_name != name_of(volume):
+                series.spec.owner = new_name
+                yield series
