@@ -75,6 +75,7 @@ from swarm_manager.leader.planner_loop import PlannerLoop
 from swarm_manager.leader.restore_runner import RestoreRunner
 from swarm_manager.leader.revision_judge import judge_revisions
 from swarm_manager.leader.state_copier import StateCopier
+from swarm_manager.leader.target_reader import read_targets
 from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
 from swarm_manager.membership.autopilot import Autopilot
@@ -381,6 +382,7 @@ class Manager:
                 "restores": RestoreRunner(store, self._tunnels).run,
                 "images": self._image_keeper.run,
                 "state backups": StateCopier(store).run,
+                "restored targets": partial(read_targets, store),
                 "ca": CaRotator(store).run,
                 "certificates": CertificateKeeper(store).run,
                 "acme": CertificateOrderer(store, DnsHook.of(self._settings)).run,

@@ -1,6 +1,7 @@
 """Copies the images that too few nodes have (`core/cluster/image_copies.py`).
 
-Nothing is written to the state: a copy counts when its node reports it, so a new leader finds the same work.
+Nothing is written to the state: a copy counts when its node reports it, so a new leader finds the same work. The
+copies in backup targets are the work of `image_storer.py`.
 """
 
 import asyncio
@@ -16,11 +17,14 @@ from swarm_api.images_pb2 import ImageOnNode, ListImagesRequest, NodeImages
 from swarm_api.objects_pb2 import Node, ReportedImage, Service
 from swarm_api.states import has_engine
 
+from swarm_manager.control import backup_repositories
 from swarm_manager.core.cluster import image_copies as copies
 from swarm_manager.core.cluster.image_copies import Shortage
 from swarm_manager.core.state.diff import Event
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import TooOldError, UnavailableError
+from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.leader.image_storer import ImageStorer
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.interface import Store
 
@@ -33,9 +37,12 @@ _MAX_RETRY_S = 300.0
 class ImageKeeper:
     """Has a task for each shortage, and does nothing while there is none."""
 
-    def __init__(self, store: Store, nodes: NodeCalls, pause_s: float = 1.0) -> None:
+    def __init__(
+        self, store: Store, nodes: NodeCalls, pause_s: float = 1.0, repositories: Repositories = backup_repositories
+    ) -> None:
         """`pause_s` precedes each decision, so that changes add up and tasks fetch their images first."""
         self._store, self._nodes, self._pause_s = store, nodes, pause_s
+        self._repositories = repositories
         self._changed = asyncio.Event()
         self._turns = asyncio.Semaphore(_COPIES_AT_ONCE)
         self._shortages: dict[Shortage, Shortage] = {}  # the latest details of each; they restart no transfer
@@ -45,13 +52,15 @@ class ImageKeeper:
         self._to_list: dict[str, None] = {}  # ids of nodes, in order
         self._has_to_list = asyncio.Event()
 
-    async def run(self, _term: int) -> None:
+    async def run(self, term: int) -> None:
         """Work until cancelled."""
         self._copying, self._listings, self._to_list = {}, {}, {}
         needs: copies.Needs = {}
+        storer = ImageStorer(self._store, self._nodes, self._repositories, self._listings, self._pause_s)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen())
             group.create_task(self._list_nodes())
+            group.create_task(storer.run(term))
             while True:
                 await self._changed.wait()
                 await asyncio.sleep(self._pause_s)

@@ -14,13 +14,16 @@ from google.protobuf.message import DecodeError
 from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, listed_name, parse_image, spare_name
 from swarm_api.images.reports import may_be_cut
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
-from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.kinds import name_of
+from swarm_api.node_images_pb2 import FetchImageRequest, ImageSnapshotRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.states import has_engine
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Platform
 
+from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.cluster.stored_images import repository_of, stored_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import ManagerError, UnavailableError
@@ -33,6 +36,7 @@ READERS_OF_HOLDER = 4  # a sender has streams for so many
 TURN_TIMEOUT_S = 300.0
 ASKED_AT_ONCE = 32
 ANSWER_TIMEOUT_S = 30.0
+TARGET_TIMEOUT_S = 6 * 3600.0  # the node itself gives up on a target that stands still
 NO_ANSWER = "The node did not answer in time."
 #: How a call to a node fails.
 NODE_ERRORS = (ManagerError, StatusError, DecodeError, TimeoutError)
@@ -185,6 +189,24 @@ async def bring(view: View, nodes: NodeCalls, holders: Collection[str], wanted: 
         async with aclosing(nodes.call(wanted.node_id, "FetchImage", serialized(request))) as progress:
             async for _ in progress:
                 pass
+
+
+async def from_targets(view: View, nodes: NodeCalls, reader: str, name: str) -> FindImageResponse | None:
+    """Have a node get an image from a backup target, as a spare copy. Return None if no target has it."""
+    failure = None
+    for target, image in stored_for(view, name, view.nodes.get(reader, Node())):
+        request = ImageSnapshotRequest(name=spare_name(name), id=image.id, snapshot_id=image.snapshot_id)
+        request.repository.CopyFrom(node_repository(target, repository_of(name)))
+        try:
+            async with asyncio.timeout(TARGET_TIMEOUT_S):
+                await answer_of(nodes, reader, "RestoreImage", request)
+        except NODE_ERRORS as error:
+            why = (str(error) or NO_ANSWER).rstrip(".")
+            failure = FindImageResponse(summary=f"getting it from the backup target {name_of(target)} failed: {why}")
+        else:
+            trust = FindImageResponse.TRUST_FULL if digest_in(name) else FindImageResponse.TRUST_WORKERS
+            return FindImageResponse(id=image.id, trust=trust)
+    return failure
 
 
 def reported_id(view: View, node_id: str, name: str) -> str:

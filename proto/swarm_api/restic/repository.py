@@ -63,6 +63,11 @@ class Restic:
         )
         return sorted(snapshots, key=lambda snapshot: snapshot.time)
 
+    async def file_sizes(self, snapshot_id: str) -> dict[str, int]:
+        """Return the size in bytes of each file of a snapshot, by its path."""
+        entries = map(json.loads, (await self.run("ls", "--json", "--no-lock", "--", snapshot_id)).splitlines())
+        return {entry["path"]: entry.get("size", 0) for entry in entries if entry.get("type") == "file"}
+
     async def forget(self, snapshot_ids: Collection[str]) -> None:
         """Delete snapshots; those that are gone already are fine."""
         if snapshot_ids:

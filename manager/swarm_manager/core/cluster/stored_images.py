@@ -107,6 +107,8 @@ def reviewed(target: BackupTarget, needs: Needs, holders: Holders, now_s: int) -
     used = {*current.values(), *stored.values()}
     for key, image in records.items():
         image.unused_since_s = 0 if key in used else image.unused_since_s or now_s
+        if key in used and image.snapshot_id and image.error:  # its deletion has begun
+            image.snapshot_id, image.error, image.failed_s = "", "", 0
     return [image for key, image in records.items() if key in used or image.snapshot_id]
 
 
