@@ -20,6 +20,7 @@ NEW_FEATURES: dict[str, str] = {
     "AcceptBackupRequest": "Accepting a doubtful backup",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",
     "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",
+    "ReadBackupRequest": "Reading single files of a backup",
     "PreviewServiceChangeRequest": "A preview of a scale or a rollback",
     "CancelBackupsRequest": "Cancelling a backup or restore",
 }

@@ -363,6 +363,44 @@ class VerifySnapshotRequest(_message.Message):
 Global___VerifySnapshotRequest: _TypeAlias = VerifySnapshotRequest  # noqa: Y015
 
 @_typing.final
+class ReadSnapshotRequest(_message.Message):
+    """Names a path in a snapshot."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    WITHOUT_DATA_FIELD_NUMBER: _builtins.int
+    TAKEN_S_FIELD_NUMBER: _builtins.int
+    path: _builtins.bytes
+    """as in FilePart"""
+    without_data: _builtins.bool
+    """as in ReadBackupRequest"""
+    taken_s: _builtins.int
+    """the time of a dump's file"""
+    @_builtins.property
+    def repository(self) -> Global___ResticRepository: ...
+    @_builtins.property
+    def snapshot(self) -> Global___StoredSnapshot: ...
+    def __init__(
+        self,
+        *,
+        repository: Global___ResticRepository | None = ...,
+        snapshot: Global___StoredSnapshot | None = ...,
+        path: _builtins.bytes = ...,
+        without_data: _builtins.bool = ...,
+        taken_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository", "snapshot", b"snapshot"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "repository", b"repository", "snapshot", b"snapshot", "taken_s", b"taken_s", "without_data", b"without_data"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadSnapshotRequest: _TypeAlias = ReadSnapshotRequest  # noqa: Y015
+
+@_typing.final
 class SnapshotProgress(_message.Message):
     """How far a call is. Only an answer with is_complete, the last one, means success."""
 

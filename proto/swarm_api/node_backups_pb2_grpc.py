@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import node_backups_pb2 as swarm__api_dot_node__backups__pb2
+from swarm_api import volumes_pb2 as swarm__api_dot_volumes__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -51,6 +52,11 @@ class NodeBackupsStub:
                 request_serializer=swarm__api_dot_node__backups__pb2.VerifySnapshotRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__backups__pb2.SnapshotProgress.FromString,
                 _registered_method=True)
+        self.ReadSnapshot = channel.unary_stream(
+                '/swarm.v1.NodeBackups/ReadSnapshot',
+                request_serializer=swarm__api_dot_node__backups__pb2.ReadSnapshotRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_volumes__pb2.ReadBackupResponse.FromString,
+                _registered_method=True)
 
 
 class NodeBackupsServicer:
@@ -79,6 +85,13 @@ class NodeBackupsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadSnapshot(self, request, context):
+        """Gives the files at or below one path, for Volumes.ReadBackup. It answers only when it has some.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeBackupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -96,6 +109,11 @@ def add_NodeBackupsServicer_to_server(servicer, server):
                     servicer.VerifySnapshot,
                     request_deserializer=swarm__api_dot_node__backups__pb2.VerifySnapshotRequest.FromString,
                     response_serializer=swarm__api_dot_node__backups__pb2.SnapshotProgress.SerializeToString,
+            ),
+            'ReadSnapshot': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadSnapshot,
+                    request_deserializer=swarm__api_dot_node__backups__pb2.ReadSnapshotRequest.FromString,
+                    response_serializer=swarm__api_dot_volumes__pb2.ReadBackupResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -181,6 +199,33 @@ class NodeBackups:
             '/swarm.v1.NodeBackups/VerifySnapshot',
             swarm__api_dot_node__backups__pb2.VerifySnapshotRequest.SerializeToString,
             swarm__api_dot_node__backups__pb2.SnapshotProgress.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadSnapshot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.NodeBackups/ReadSnapshot',
+            swarm__api_dot_node__backups__pb2.ReadSnapshotRequest.SerializeToString,
+            swarm__api_dot_volumes__pb2.ReadBackupResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -6,6 +6,7 @@ What only managers ask of nodes about backups in a target. The node runs restic.
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import node_backups_pb2 as _node_backups_pb2
+from swarm_api import volumes_pb2 as _volumes_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -41,6 +42,8 @@ class NodeBackupsStub:
     """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole."""
     VerifySnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.VerifySnapshotRequest, _node_backups_pb2.SnapshotProgress]
     """Reads a whole snapshot with the checks of a restore, and writes nothing."""
+    ReadSnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.ReadSnapshotRequest, _volumes_pb2.ReadBackupResponse]
+    """Gives the files at or below one path, for Volumes.ReadBackup. It answers only when it has some."""
 
 @_typing.type_check_only
 class NodeBackupsAsyncStub(NodeBackupsStub):
@@ -55,6 +58,8 @@ class NodeBackupsAsyncStub(NodeBackupsStub):
     """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole."""
     VerifySnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.VerifySnapshotRequest, _node_backups_pb2.SnapshotProgress]  # type: ignore[assignment]
     """Reads a whole snapshot with the checks of a restore, and writes nothing."""
+    ReadSnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.ReadSnapshotRequest, _volumes_pb2.ReadBackupResponse]  # type: ignore[assignment]
+    """Gives the files at or below one path, for Volumes.ReadBackup. It answers only when it has some."""
 
 class NodeBackupsServicer(metaclass=_abc_1.ABCMeta):
     """Each call answers every second, and its work ends with it. A call ends an earlier one with the same id, whose manager
@@ -84,5 +89,13 @@ class NodeBackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_node_backups_pb2.SnapshotProgress], _abc.AsyncIterator[_node_backups_pb2.SnapshotProgress]]:
         """Reads a whole snapshot with the checks of a restore, and writes nothing."""
+
+    @_abc_1.abstractmethod
+    def ReadSnapshot(
+        self,
+        request: _node_backups_pb2.ReadSnapshotRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_volumes_pb2.ReadBackupResponse], _abc.AsyncIterator[_volumes_pb2.ReadBackupResponse]]:
+        """Gives the files at or below one path, for Volumes.ReadBackup. It answers only when it has some."""
 
 def add_NodeBackupsServicer_to_server(servicer: NodeBackupsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

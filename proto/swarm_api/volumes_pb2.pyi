@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarm_api import backup_state_pb2 as _backup_state_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -210,6 +211,82 @@ class BackupVolumeRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupVolumeRequest: _TypeAlias = BackupVolumeRequest  # noqa: Y015
+
+@_typing.final
+class ReadBackupRequest(_message.Message):
+    """Chooses a backup as RestoreBackupsRequest does, and a path in it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    FROM_NODE_FIELD_NUMBER: _builtins.int
+    AT_S_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    WITHOUT_DATA_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    """its name, or the path of a folder"""
+    from_node: _builtins.str
+    """needed if several nodes' copies have backups"""
+    at_s: _builtins.int
+    """the latest backup up to this time; 0: the latest"""
+    snapshot_id: _builtins.str
+    """this backup, also if it is doubtful"""
+    path: _builtins.bytes
+    """from the top of the volume; empty: all. No symbolic link is followed"""
+    without_data: _builtins.bool
+    """only list the files, with one part for each"""
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        from_node: _builtins.str = ...,
+        at_s: _builtins.int = ...,
+        snapshot_id: _builtins.str = ...,
+        path: _builtins.bytes = ...,
+        without_data: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_s", b"at_s", "from_node", b"from_node", "path", b"path", "snapshot_id", b"snapshot_id", "volume", b"volume", "without_data", b"without_data"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadBackupRequest: _TypeAlias = ReadBackupRequest  # noqa: Y015
+
+@_typing.final
+class ReadBackupResponse(_message.Message):
+    """The first answer says what is read, and the others have the files."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORD_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    CHUNK_FIELD_NUMBER: _builtins.int
+    path: _builtins.bytes
+    """the request's, as in FilePart"""
+    @_builtins.property
+    def record(self) -> _backup_state_pb2.BackupRecord:
+        """the backup"""
+
+    @_builtins.property
+    def chunk(self) -> Global___VolumeChunk:
+        """a file with a hard link from outside the path may follow its folder"""
+
+    def __init__(
+        self,
+        *,
+        record: _backup_state_pb2.BackupRecord | None = ...,
+        path: _builtins.bytes = ...,
+        chunk: Global___VolumeChunk | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "record", b"record"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "path", b"path", "record", b"record"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadBackupResponse: _TypeAlias = ReadBackupResponse  # noqa: Y015
 
 @_typing.final
 class RestoreVolumeRequest(_message.Message):

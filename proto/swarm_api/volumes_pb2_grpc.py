@@ -44,6 +44,11 @@ class VolumesStub:
                 request_serializer=swarm__api_dot_volumes__pb2.BackupVolumeRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_volumes__pb2.VolumeChunk.FromString,
                 _registered_method=True)
+        self.ReadBackup = channel.unary_stream(
+                '/swarm.v1.Volumes/ReadBackup',
+                request_serializer=swarm__api_dot_volumes__pb2.ReadBackupRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_volumes__pb2.ReadBackupResponse.FromString,
+                _registered_method=True)
         self.RestoreVolume = channel.stream_unary(
                 '/swarm.v1.Volumes/RestoreVolume',
                 request_serializer=swarm__api_dot_volumes__pb2.RestoreVolumeRequest.SerializeToString,
@@ -63,6 +68,13 @@ class VolumesServicer:
 
     def BackupVolume(self, request, context):
         """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadBackup(self, request, context):
+        """The files at or below one path of a backup in a target. A dump is the file `dump`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -88,6 +100,11 @@ def add_VolumesServicer_to_server(servicer, server):
                     servicer.BackupVolume,
                     request_deserializer=swarm__api_dot_volumes__pb2.BackupVolumeRequest.FromString,
                     response_serializer=swarm__api_dot_volumes__pb2.VolumeChunk.SerializeToString,
+            ),
+            'ReadBackup': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadBackup,
+                    request_deserializer=swarm__api_dot_volumes__pb2.ReadBackupRequest.FromString,
+                    response_serializer=swarm__api_dot_volumes__pb2.ReadBackupResponse.SerializeToString,
             ),
             'RestoreVolume': grpc.stream_unary_rpc_method_handler(
                     servicer.RestoreVolume,
@@ -149,6 +166,33 @@ class Volumes:
             '/swarm.v1.Volumes/BackupVolume',
             swarm__api_dot_volumes__pb2.BackupVolumeRequest.SerializeToString,
             swarm__api_dot_volumes__pb2.VolumeChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Volumes/ReadBackup',
+            swarm__api_dot_volumes__pb2.ReadBackupRequest.SerializeToString,
+            swarm__api_dot_volumes__pb2.ReadBackupResponse.FromString,
             options,
             channel_credentials,
             insecure,

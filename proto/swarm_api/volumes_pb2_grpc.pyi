@@ -35,6 +35,8 @@ class VolumesStub:
     """How much disk the data of volumes take, one answer for each volume and node. The nodes count when they are asked."""
     BackupVolume: _grpc.UnaryStreamMultiCallable[_volumes_pb2.BackupVolumeRequest, _volumes_pb2.VolumeChunk]
     """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read."""
+    ReadBackup: _grpc.UnaryStreamMultiCallable[_volumes_pb2.ReadBackupRequest, _volumes_pb2.ReadBackupResponse]
+    """The files at or below one path of a backup in a target. A dump is the file `dump`."""
     RestoreVolume: _grpc.StreamUnaryMultiCallable[_volumes_pb2.RestoreVolumeRequest, _volumes_pb2.RestoreVolumeResponse]
     """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
     On a node without data of the volume they replace a copy that is lost, or whose node is down.
@@ -47,6 +49,8 @@ class VolumesAsyncStub(VolumesStub):
     """How much disk the data of volumes take, one answer for each volume and node. The nodes count when they are asked."""
     BackupVolume: _aio.UnaryStreamMultiCallable[_volumes_pb2.BackupVolumeRequest, _volumes_pb2.VolumeChunk]  # type: ignore[assignment]
     """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read."""
+    ReadBackup: _aio.UnaryStreamMultiCallable[_volumes_pb2.ReadBackupRequest, _volumes_pb2.ReadBackupResponse]  # type: ignore[assignment]
+    """The files at or below one path of a backup in a target. A dump is the file `dump`."""
     RestoreVolume: _aio.StreamUnaryMultiCallable[_volumes_pb2.RestoreVolumeRequest, _volumes_pb2.RestoreVolumeResponse]  # type: ignore[assignment]
     """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
     On a node without data of the volume they replace a copy that is lost, or whose node is down.
@@ -68,6 +72,14 @@ class VolumesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_volumes_pb2.VolumeChunk], _abc.AsyncIterator[_volumes_pb2.VolumeChunk]]:
         """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read."""
+
+    @_abc_1.abstractmethod
+    def ReadBackup(
+        self,
+        request: _volumes_pb2.ReadBackupRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_volumes_pb2.ReadBackupResponse], _abc.AsyncIterator[_volumes_pb2.ReadBackupResponse]]:
+        """The files at or below one path of a backup in a target. A dump is the file `dump`."""
 
     @_abc_1.abstractmethod
     def RestoreVolume(

@@ -85,6 +85,20 @@ class BackupRestoresRpcs(ServicerBase):
         return await write(self._store, request, TestBackupsResponse, decide)
 
 
+def named_series(view: View, name: str, node: str) -> BackupSeries:
+    """Return the backups that the caller means by a volume or folder and, if needed, a node."""
+    named = [series for series in filter(sees(view), series_named(view, name)) if series.records]
+    chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
+    if not chosen:
+        where = f" on {node[:200]!r}" if named else ""
+        raise NotFoundError(f"There is no backup of {name[:200]!r}{where}", _LIST_THEM)
+    if len({series.spec.node_id for series in chosen}) > 1:
+        nodes = first_few([series.spec.node_id if node else series.spec.node_name for series in chosen])
+        remedy = Remedy(action="Name one of these nodes.", cli="name one of these with --from-node")
+        raise RefusedError(f"There are backups of {name} on {nodes}", remedy)
+    return max(chosen, key=lambda series: series.since_s)
+
+
 def _may_update(view: View, series: BackupSeries) -> bool:
     return grants(view).may("update", VOLUME.noun, series.spec.owner)
 
@@ -115,7 +129,8 @@ class _Plan:
         return reply
 
     def _named(self) -> Covered:
-        view, request, series = self._view, self._request, self._named_series()
+        view, request = self._view, self._request
+        series = named_series(view, request.volume, request.from_node)
         require(view, ["update"], VOLUME.noun, series.spec.owner)
         if not request.as_name:
             for covered in covered_copies(view):
@@ -131,19 +146,6 @@ class _Plan:
         if request.as_name and is_taken:
             raise AlreadyExistsError(f"A volume named {name} exists already; choose another name.")
         return Covered(view.named(VOLUME, name) or Volume(spec=spec), Copy(), None, "", series)
-
-    def _named_series(self) -> BackupSeries:
-        name, node = self._request.volume, self._request.from_node
-        named = [series for series in filter(sees(self._view), series_named(self._view, name)) if series.records]
-        chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
-        if not chosen:
-            where = f" on {node[:200]!r}" if named else ""
-            raise NotFoundError(f"There is no backup of {name[:200]!r}{where}", _LIST_THEM)
-        if len({series.spec.node_id for series in chosen}) > 1:
-            nodes = first_few([series.spec.node_id if node else series.spec.node_name for series in chosen])
-            remedy = Remedy(action="Name one of these nodes.", cli="name one of these with --from-node")
-            raise RefusedError(f"There are backups of {name} on {nodes}", remedy)
-        return max(chosen, key=lambda series: series.since_s)
 
     def _lost(self) -> list[Covered]:
         view, node = self._view, self._request.from_node

@@ -9,23 +9,26 @@ from google.protobuf.message import DecodeError
 from swarm_api.control_pb2 import PlaceVolumeRequest, PlaceVolumeResponse
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
-from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_folder
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
     ListVolumeSizesRequest,
+    ReadBackupRequest,
+    ReadBackupResponse,
     RestoreVolumeRequest,
     RestoreVolumeResponse,
     VolumeSize,
 )
 
+from swarm_manager.control.backup_restores import named_series
 from swarm_manager.control.permitted import find, may_be_privileged, require, visible
 from swarm_manager.control.volume_checks import node_with_data, refuse_used_volume
 from swarm_manager.control.volume_restores import RestorePlace, record_restore, restore_place, volume_to_restore
 from swarm_manager.control.writes import write
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
+from swarm_manager.relay.backup_files import plan_reading
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.service import Ask
 from swarm_manager.relay.use_audit import Record, UseAudit
@@ -65,7 +68,7 @@ class VolumeDataRpcs:
         """The files of a volume, for those who could also mount it."""
         view = await self._store.catch_up()
         volume = find(view, VOLUME, request.volume)
-        self._require_throughout("use", volume)
+        self._require_throughout("use", name_of(volume))
         node_id = node_with_data(view, volume, request.node, "--node")
         request.volume = name_of(volume)
         async with (
@@ -75,12 +78,27 @@ class VolumeDataRpcs:
             async for answer in answers:
                 yield answer
 
+    async def ReadBackup(self, request: ReadBackupRequest) -> AsyncIterator[bytes]:
+        """Relay files of a backup to those who could also mount its volume."""
+        view = await self._store.catch_up()
+        series = named_series(view, request.volume, request.from_node)
+        self._require_throughout("use", series.spec.owner)
+        record, node_id, for_node = plan_reading(view, series, request, self._store.raft.node_id)
+        what = f"{record.snapshot_id}:/{for_node.path.decode(errors='replace')}"
+        async with (
+            self._audit.recorded(series, verb="list" if request.without_data else "read", program=what),
+            aclosing(self._nodes.call(node_id, "ReadSnapshot", serialized(for_node), open_stream().over)) as answers,
+        ):
+            yield ReadBackupResponse(record=record, path=for_node.path).SerializeToString()
+            async for answer in answers:
+                yield answer
+
     async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
         """Give a node the files of a volume, and only then record that it has them."""
         first = await anext(requests, RestoreVolumeRequest())
         view = await self._store.catch_up()
         volume = volume_to_restore(view, first.volume)
-        self._require_throughout("update", volume)
+        self._require_throughout("update", name_of(volume))
         if cluster_version(view.cluster) < Release(0, 3):  # a leader of 0.2 cannot record another place
             node_with_data(view, volume, first.node, "--node")
         place = restore_place(view, volume, first.node, first.source)
@@ -103,11 +121,11 @@ class VolumeDataRpcs:
             return await write(self._store, request, PlaceVolumeResponse, partial(record_restore, request=request))
         return PlaceVolumeResponse.FromString(await self._ask("/swarm.v1.Control/PlaceVolume", request))
 
-    def _require_throughout(self, verb: str, volume: Volume) -> None:
+    def _require_throughout(self, verb: str, name: str) -> None:
         """Check a permission now, and end the call when the caller loses it."""
 
         def check() -> None:
-            require(self._store.snapshot, [verb], VOLUME.noun, name_of(volume))
+            require(self._store.snapshot, [verb], VOLUME.noun, name)
 
         check()
         open_stream().checks.append(check)

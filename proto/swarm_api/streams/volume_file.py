@@ -124,8 +124,9 @@ def read_archive(source: IO[bytes]) -> Iterator[VolumeChunk]:
 def tar_parts(plain: IO[bytes]) -> Iterator[FilePart]:
     """Yield the files of an archive without compression, or raise one of READ_ERRORS."""
     folders = []  # come last, as writing into one changes its time
-    with tarfile.open(fileobj=plain, mode="r|", encoding="utf-8") as archive:
-        for info in archive:
+    with tarfile.open(fileobj=cast("IO[bytes]", _Forward(plain)), mode="r:", encoding="utf-8") as archive:
+        while info := archive.next():
+            archive.members.clear()  # type: ignore[attr-defined]  # it would keep every header
             part = _described(info)
             if info.isdir():
                 folders.append(part)
@@ -139,6 +140,28 @@ def tar_parts(plain: IO[bytes]) -> Iterator[FilePart]:
     yield from sorted(folders, key=lambda folder: folder.path, reverse=True)  # each after those in it
 
 
+class _Forward:
+    """A stream as a file that seeks only forward.  tarfile's own mode for streams reads 10 KB at a time."""
+
+    def __init__(self, stream: IO[bytes]) -> None:
+        self._stream = stream
+        self._position = 0
+
+    def read(self, size: int) -> bytes:
+        data = self._stream.read(size)
+        self._position += len(data)
+        return data
+
+    def tell(self) -> int:
+        return self._position
+
+    def seek(self, position: int) -> None:
+        if position < self._position:
+            raise ValueError("its files overlap")
+        while self.read(min(position - self._position, PART_BYTES)):
+            continue
+
+
 def _with_data(archive: Any, info: Any, part: FilePart) -> Iterator[FilePart]:
     def read(_: int, length: int) -> bytes:
         data: bytes = archive.fileobj.read(length)  # the extents follow each other
@@ -147,6 +170,7 @@ def _with_data(archive: Any, info: Any, part: FilePart) -> Iterator[FilePart]:
         return data
 
     part.size_bytes = info.size
+    part.is_sparse = info.sparse is not None
     archive.fileobj.seek(info.offset_data)
     return parts_of(part, [(0, info.size)] if info.sparse is None else info.sparse, read)
 

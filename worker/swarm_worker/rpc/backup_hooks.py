@@ -20,7 +20,6 @@ from swarm_api.runtime.uninterrupted import uninterrupted
 
 from swarm_worker.engine.calls import containers
 from swarm_worker.rpc.task_commands import TaskCommands
-from swarm_worker.rpc.task_commands import time_limit as time_limit
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
 HOOK_TIMEOUT_S = 300

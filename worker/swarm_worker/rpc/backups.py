@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 from swarm_api.files.atomic_file import write_private
 from swarm_api.files.machine_files import on_machine
 from swarm_api.node_backups_pb2 import (
+    ReadSnapshotRequest,
     RestoreSnapshotRequest,
     SnapshotProgress,
     StoredSnapshot,
@@ -28,15 +29,16 @@ from swarm_api.restic.process import Process
 from swarm_api.restic.repository import Restic, commit
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.spec.written_data import NO_IDENTITY
-from swarm_api.volumes_pb2 import RestoreVolumeRequest
+from swarm_api.volumes_pb2 import ReadBackupResponse, RestoreVolumeRequest
 
 from swarm_worker.engine.calls import system
-from swarm_worker.rpc.backup_hooks import BackupHooks, time_limit
+from swarm_worker.rpc.backup_hooks import BackupHooks
 from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.volumes import VolumeRpcs, explained
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
 from swarm_worker.volumes.reader import ChangedError, opened
+from swarm_worker.volumes.single_files import read_path
 from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks, send_folder
 
 _PROGRESS_INTERVAL_S = 1.0
@@ -54,7 +56,7 @@ _Work = Callable[[_Meter], Awaitable[StoredSnapshot]]
 
 
 class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
-    """StoreSnapshot, RestoreSnapshot and VerifySnapshot."""
+    """StoreSnapshot, RestoreSnapshot, VerifySnapshot and ReadSnapshot."""
 
     def StoreSnapshot(self, request: StoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
         """Store the files or a dump."""
@@ -68,6 +70,15 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
     def VerifySnapshot(self, request: VerifySnapshotRequest) -> AsyncIterator[SnapshotProgress]:
         """Read a snapshot as a restore does."""
         return self._reported(request.id, partial(_verify, request))
+
+    async def ReadSnapshot(self, request: ReadSnapshotRequest) -> AsyncIterator[ReadBackupResponse]:
+        """Give one path of a snapshot."""
+        try:
+            async with aclosing(read_path(request)) as chunks:
+                async for chunk in chunks:
+                    yield ReadBackupResponse(chunk=chunk)
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
 
     async def _reported(self, run_id: str, work: _Work) -> AsyncIterator[SnapshotProgress]:
         meter = _Meter()
@@ -98,30 +109,31 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
         async with Restic(request.repository).storing(filename(is_dump=is_dump), [request.id]) as restic:
             meter.restic = restic
             with explained(request.volume, "backed up"):
-                async with self._at_rest(request):
-                    await (self._send_dump(request.dump, restic) if is_dump else self._send_files(request, restic))
-                    together = [await self._store(other, meter) for other in request.together]
-            snapshot = await commit(restic)
-        snapshot.together.extend(together)
-        snapshot.is_dump = is_dump
+                async with self._at_rest(request) as warnings:
+                    sending = self._send_dump(request.dump, restic) if is_dump else self._send_files(request, restic)
+                    snapshot = await sending
+                    snapshot.together.extend([await self._store(other, meter) for other in request.together])
+            snapshot.MergeFrom(await commit(restic))
+        snapshot.warnings.extend(dict.fromkeys(warnings))
         return snapshot
 
-    async def _send_dump(self, command: TaskCommand, restic: Process) -> None:
-        what = "The dump command"
-        async with time_limit(what, command), aclosing(self._output(what, command)) as output:
-            async for data in output:
-                await restic.on_thread(restic.write, data)
+    async def _send_dump(self, command: TaskCommand, restic: Process) -> StoredSnapshot:
+        """Give restic a dump, and return what is known of its snapshot so far."""
+        warnings = await self._dump(command, partial(restic.on_thread, restic.write))
         if not restic.passed_bytes:
-            raise RefusedError(f"{what} printed nothing; let it write the dump to its standard output.")
+            raise RefusedError("The dump command printed nothing; let it write the dump to its standard output.")
+        return StoredSnapshot(is_dump=True, warnings=warnings)
 
-    async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> None:
+    async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> StoredSnapshot:
+        """Give restic the files, and return what is known of their snapshot so far."""
         name, folder = request.volume, await self._known_folder(request)
         with opened(bytes(folder), os.O_PATH) as handle:
             try:
-                await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
+                changes = await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
             except ChangedError as error:
                 raise RefusedError(f"Volume {name} changed while it was read; stop what else writes to it.") from error
             await self._refuse_replaced(name, folder, handle)
+        return StoredSnapshot(changed_files=changes.changed, vanished_files=changes.vanished)
 
     async def _known_folder(self, request: StoreSnapshotRequest) -> Path:
         """Refuse other data than the cluster's: their backups would push the good ones out."""

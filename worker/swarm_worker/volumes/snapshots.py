@@ -34,17 +34,18 @@ def send_folder(folder: Path, restic: Process, *, live: bool) -> Changes:
 
 def received_chunks(restic: Process, snapshot: StoredSnapshot) -> Iterator[VolumeChunk]:
     """Yield the snapshot's files; ResticError in place of the last chunk unless they are whole."""
-    return chunks_of(_received_parts(restic, snapshot))
+    return chunks_of(received_parts(restic, snapshot))
 
 
 def receive_dump(restic: Process, snapshot: StoredSnapshot, file: IO[bytes], disk: Path) -> None:
     """Copy a whole dump into a file on that disk, and rewind it."""
     require_room(disk, snapshot.size_bytes)
-    file.writelines(part.data for part in _received_parts(restic, snapshot))
+    file.writelines(part.data for part in received_parts(restic, snapshot))
     file.seek(0)
 
 
-def _received_parts(restic: Process, snapshot: StoredSnapshot) -> Iterator[FilePart]:
+def received_parts(restic: Process, snapshot: StoredSnapshot) -> Iterator[FilePart]:
+    """Yield the snapshot's files; ResticError in place of the end unless they are whole."""
     size = snapshot.size_bytes
     try:
         if snapshot.is_dump:

@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
 )
+from swarm_api.volumes_pb2 import ReadBackupResponse
 from swarm_manager.errors import RefusedError
 
 from tests.unit.cli.test_containers import Container
@@ -65,7 +66,7 @@ class ShopNodes:
         elif method.endswith("Volume") and method != "EraseVolume":
             await self._start_disk(node_id)
             answers = self._disks.call(node_id, method, requests)
-        elif method in (*_OF_BACKUPS, *_WITHOUT_RESULT, "Examine"):
+        elif method in (*_OF_BACKUPS, *_WITHOUT_RESULT, "Examine", "ReadSnapshot"):
             answers = self._answer(method, requests)
         elif method == "ReadRouteLogs":
             answers = self._logs_and_images(node_id, "ReadNodeLogs", requests)
@@ -80,6 +81,9 @@ class ShopNodes:
         if method in _OF_BACKUPS:
             snapshot = {"id": f"{self._cluster.snapshot.index:08}", "size_bytes": 5}
             yield SnapshotProgress(is_complete=True, snapshot=snapshot).SerializeToString()
+        elif method == "ReadSnapshot":
+            dump = {"path": b"dump", "mode": 0o100600, "size_bytes": 5, "data": b"rows\n"}
+            yield ReadBackupResponse(chunk={"parts": [dump], "is_last": True}).SerializeToString()
         elif method == "Examine":
             yield ExamineResponse(now={"seconds": int(time.time())}).SerializeToString()
             await anext(requests)

@@ -1,0 +1,40 @@
+"""Decides which backup a user reads single files from, and which node reads it."""
+
+from typing import NamedTuple
+
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.node_backups_pb2 import ReadSnapshotRequest, StoredSnapshot
+from swarm_api.volumes_pb2 import ReadBackupRequest
+
+from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.backups.restore_places import RestoreError, is_up
+from swarm_manager.core.backups.restores import record_at
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import BadRequestError, RefusedError
+
+
+class Reading(NamedTuple):
+    """A backup, and the call that reads it."""
+
+    record: BackupRecord
+    node_id: str
+    request: ReadSnapshotRequest
+
+
+def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, manager_id: str) -> Reading:
+    """Choose the data's node if it is up, and else this manager's: no other may get the repository's password."""
+    names = [name for name in request.path.split(b"/") if name not in (b"", b".")]
+    if b".." in names:
+        raise BadRequestError("A path in a backup cannot have '..'; give it from the top of the volume.")
+    try:
+        record = record_at(view, series, request.at_s)
+    except RestoreError as error:
+        raise RefusedError(str(error)) from error
+    for_node = ReadSnapshotRequest(
+        repository=node_repository(view.backup_targets[record.target_id], series.spec.repository),
+        snapshot=StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump),
+        taken_s=record.taken_s,
+        path=b"/".join(names),
+        without_data=request.without_data,
+    )
+    return Reading(record, series.spec.node_id if is_up(view, series.spec.node_id) else manager_id, for_node)
