@@ -84,6 +84,11 @@ class NodePaths:
         return self.worker_dir / "restores"
 
     @property
+    def swaps_dir(self) -> Path:
+        """Has a journal while a restore replaces the files of its volumes."""
+        return self.worker_dir / "swaps"
+
+    @property
     def restored_dir(self) -> Path:
         """Names the last restore of each volume from a backup target, so that a new leader does not repeat it."""
         return self.worker_dir / "restored"

@@ -17,6 +17,13 @@ def stat(pid: int) -> Stat:
     return Stat(state=fields[0].decode(), start_time=int(fields[19]))
 
 
+def has_tcp_listener(pid: int) -> bool:
+    """Say whether a TCP port is open in the network namespace of a process."""
+    listening = "0A"
+    tables = (table for table in Path(f"/proc/{pid}/net").iterdir() if table.name in ("tcp", "tcp6"))
+    return any(line.split()[3] == listening for table in tables for line in table.read_text().splitlines())
+
+
 def is_in_container(pid: int, container_id: str) -> bool:
     """Whether a process is the container's: in another pid namespace than the engine's, its id means another one."""
     return container_id in Path(f"/proc/{pid}/cgroup").read_text()

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
+from itertools import chain
 from math import inf
 from weakref import WeakValueDictionary
 
@@ -46,6 +47,7 @@ from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
+from swarm_manager.core.backups.loaders import loading_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
@@ -344,9 +346,11 @@ def _upload_node(view: View) -> Node:
 
 
 def _needs(view: View, node_id: str, name: str) -> bool:
-    tasks = () if view.node_is_gone(node_id) else view.tasks_on_node(node_id).values()
-    specs = (one.spec.container for one in tasks if is_assigned(one) and is_live(one))
-    return any(name in map(listed_name, needed_images(spec)) for spec in specs)
+    if view.node_is_gone(node_id):
+        return False
+    assigned = (task.spec for task in view.tasks_on_node(node_id).values() if is_assigned(task) and is_live(task))
+    specs = chain(assigned, loading_specs(view, node_id))
+    return any(name in map(listed_name, needed_images(spec.container)) for spec in specs)
 
 
 def _remedy_for_pin(view: View, node_id: str, name: str) -> str:

@@ -163,10 +163,7 @@ class NodeServices:
                 self._match_role()
                 for command in self._config.commands_dir.glob("*"):  # their users were the last worker's
                     self._spawn(hang_up(command))
-                for note in self._config.restores_dir.glob("*"):  # likewise
-                    from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
-
-                    self._spawn(asyncio.to_thread(clear_noted, note))
+                self._end_interrupted_restores()
                 for note in self._config.backup_notes_dir.glob("*.json"):  # likewise
                     self._spawn(self._resume_after_backup(note))
                 self._group.create_task(self._docker_view.run(), name="docker view")
@@ -213,6 +210,18 @@ class NodeServices:
             loaded = await asyncio.to_thread(self._load_containers, self._images.service)
             self._containers = self._containers or loaded  # calls that came together must share its locks
         return self._containers
+
+    def _end_interrupted_restores(self) -> None:
+        """Put the old files back before any task starts."""
+        notes = list(self._config.restores_dir.glob("*"))
+        if notes or self._config.swaps_dir.exists():
+            from swarm_worker.volumes.swap import undo_swaps  # most nodes never need it
+
+            if undo_swaps(self._config.swaps_dir) and notes:
+                self._spawn(self._clear_restores(notes))
+
+    async def _clear_restores(self, notes: list[Path]) -> None:
+        await (await self._container_service()).clear_restores(notes)
 
     async def _resume_after_backup(self, note: Path) -> None:
         await (await self._container_service()).resume_noted(note)

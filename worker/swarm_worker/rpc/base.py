@@ -2,9 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
+from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
 from swarm_api.runtime.background_tasks import BackgroundTasks
 
@@ -13,6 +14,7 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import containers
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.images.service import ImageService
+from swarm_worker.tasks.executor import TaskExecutor
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
 
@@ -28,6 +30,9 @@ class Tasks(Protocol):
 
     def post(self, event: Event) -> None:
         """Let the tasks' core know of something."""
+
+    def executor_with(self, needs: Iterable[Assignment], post: Callable[[Event], None]) -> TaskExecutor:
+        """Return an executor for a container that is not assigned to the node. The caller closes it."""
 
     @property
     def records(self) -> Sequence[TaskRecord]:

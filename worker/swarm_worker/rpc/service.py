@@ -9,6 +9,7 @@ from swarm_api import (
     containers_pb2,
     images_pb2,
     node_backups_pb2,
+    node_restores_pb2,
     node_volumes_pb2,
     registries_pb2,
     trace_pb2,
@@ -34,6 +35,7 @@ from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.node_logs import read_node_log
 from swarm_worker.rpc.ports import PortRpcs
 from swarm_worker.rpc.registries import RegistryRpcs
+from swarm_worker.rpc.restores import RestoreRpcs
 from swarm_worker.rpc.trace import TraceRpcs
 from swarm_worker.rpc.usage import UsageRpcs
 from swarm_worker.rpc.volumes import VolumeRpcs
@@ -49,6 +51,7 @@ _SERVICES = (
     volumes_pb2.DESCRIPTOR.services_by_name["Volumes"],
     node_volumes_pb2.DESCRIPTOR.services_by_name["NodeVolumes"],
     node_backups_pb2.DESCRIPTOR.services_by_name["NodeBackups"],
+    node_restores_pb2.DESCRIPTOR.services_by_name["NodeRestores"],
 )
 _RPCS = {method.name: method for service in _SERVICES for method in service.methods}
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
@@ -64,6 +67,7 @@ def container_service(
 
 class ContainerService(
     ArchiveRpcs,
+    RestoreRpcs,
     BackupRpcs,
     BuildRpcs,
     CommandRpcs,

@@ -8,12 +8,13 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from functools import partial
 from typing import Any
 
 import structlog
 from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_REQUEST_DRAIN_S, MAX_START_DELAY_S
-from swarm_api.dispatcher_pb2 import SessionMessage
-from swarm_api.naming import CONFIG_KEY, SECRET_KEY, TASK_KEY
+from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
+from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, TASK_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.runtime.latencies import Latencies
 from swarm_api.states import state_name
@@ -76,20 +77,19 @@ class Agent:
         self._web_problem = web_problem
         self._network = network
         self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks, on_programmed)
-        self._executor = TaskExecutor(
+        self._new_executor = partial(
+            TaskExecutor,
             runtime,
             network,
             files,
-            self._file_content,
-            self.assignments.registry_sources,
-            self._own_description,
-            self.post,
+            node=self._own_description,
             node_id=node_id,
             cluster_id=cluster_id,
             provide_image=provide_image,
             provide_by_pull=provide_by_pull,
             pin_copy=pin_copy,
         )
+        self._executor = self._new_executor(self._file_content, self.assignments.registry_sources, post=self.post)
         self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()
         self._network_problems: list[str] = []
@@ -160,6 +160,15 @@ class Agent:
         """Give the core an event, and start the effects it asks for."""
         for effect in self._machine.handle(event):
             self._start(effect)
+
+    def executor_with(self, needs: Iterable[Assignment], post: Callable[[events.Event], None]) -> TaskExecutor:
+        """Return an executor for a container that is not assigned to the node. The caller closes it."""
+        items = {item.key: item for item in needs}
+        return self._new_executor(
+            lambda key: _content_of(items[key]),
+            lambda task_id: items.get(REGISTRY_KEY + task_id, Assignment()).registry.sources,
+            post=post,
+        )
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Take a message of the session with the leader."""
@@ -364,8 +373,7 @@ class Agent:
         return self.description
 
     def _file_content(self, key: str) -> FileContent:
-        item = self.assignments.items[key]
-        return item.secret if item.HasField("secret") else item.config
+        return _content_of(self.assignments.items[key])
 
     # ------------------------------------------------------------------------------------------- storage
 
@@ -393,6 +401,10 @@ class Agent:
             if record:
                 item.task.status.CopyFrom(record.status())
         return message
+
+
+def _content_of(item: Assignment) -> FileContent:
+    return item.secret if item.HasField("secret") else item.config
 
 
 def _is_about_the_same(disk: Disk, reported: Disk) -> bool:

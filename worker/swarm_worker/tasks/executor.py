@@ -156,6 +156,18 @@ class TaskExecutor:
                 removed = self._run_in(self._stops, self._runtime.remove, container_id)
                 return await _outcome(task_id, Step.REMOVE, removed)
 
+    async def with_images(self, assigned: Task) -> Task:
+        """Check a task and get its images, for a caller that makes the container. Return it without templates."""
+        task = _expand_templates(assigned, values_of(assigned, self._node_id, await self._node()))
+        await self._run_in(self._starts, refuse_detours, assigned, task)
+        await self._provide_missing(assigned, task)
+        return task
+
+    async def order_for(self, task: Task) -> CreateOrder:
+        """Write the secrets and configs of such a task, and pin its binds."""
+        values = values_of(task, self._node_id, await self._node())
+        return await self._run_in(self._starts, self._order, task, values)
+
     async def resync(self) -> None:
         """List the engine's containers again; the runtime's listener receives the list."""
         await self._run_in(self._stops, self._runtime.resync)
@@ -218,11 +230,14 @@ class TaskExecutor:
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
-            for image in needed_images(spec):
-                if not await self._run_in(self._starts, self._runtime.has_image, image):
-                    is_known = image in needed_images(assigned.spec.container)  # managers expand no template
-                    await self._provide(task, image, self._provide_image if is_known else self._provide_by_pull)
+            await self._provide_missing(assigned, task)
         return await self._run_in(self._starts, self._create, task, values)
+
+    async def _provide_missing(self, assigned: Task, task: Task) -> None:
+        for image in needed_images(task.spec.container):
+            if not await self._run_in(self._starts, self._runtime.has_image, image):
+                is_known = image in needed_images(assigned.spec.container)  # managers expand no template
+                await self._provide(task, image, self._provide_image if is_known else self._provide_by_pull)
 
     async def _provide(self, task: Task, image: str, provide: ProvideImage) -> None:
         """Get a missing image, once for the tasks of a service: another one may have other credentials."""

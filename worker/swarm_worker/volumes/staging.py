@@ -30,6 +30,16 @@ class Staging:
         self._private = data.with_name(name)  # keeps the node's users from the files, whatever their modes
         self._files = self._private / "files"
 
+    @property
+    def data(self) -> Path:
+        """The volume's folder."""
+        return self._data
+
+    @property
+    def files(self) -> Path:
+        """Where the files gather, and where `exchange` leaves the old ones."""
+        return self._files
+
     def note_as(self, note: Path) -> None:
         """Make the note for `clear_noted`, before the first file."""
         note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -58,7 +58,7 @@ from swarm_manager.core.state.objects import (
 )
 from swarm_manager.core.state.snapshot import View
 
-__all__ = ["Assignments", "aliases_of", "as_sent", "assignments_for", "is_kept", "is_serving", "stack_of"]
+__all__ = ["Assignments", "aliases_of", "as_sent", "assignments_for", "is_kept", "is_serving", "needs_of", "stack_of"]
 
 _SHORT_ID = re.compile("[0-9a-f]{12}")
 
@@ -166,6 +166,11 @@ def is_kept(task: Task) -> bool:
 
 
 # The node's own
+
+
+def needs_of(view: View, task: Task) -> list[Assignment]:
+    """Return the secrets, configs and logins of one task."""
+    return [*_files(view, [task]), *_registries(view, [task])]
 
 
 def _files(view: View, tasks: list[Task]) -> Iterator[Assignment]:

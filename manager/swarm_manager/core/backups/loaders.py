@@ -1,0 +1,140 @@
+"""The container in which a node loads a dump: its service's next task, without network and ports."""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.node_backups_pb2 import TaskCommand
+from swarm_api.node_claims import machine_hostname
+from swarm_api.node_restores_pb2 import DumpLoader
+from swarm_api.objects_pb2 import Node, Service, Task, Volume
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.host_paths import is_below
+from swarm_api.spec.networks import shared_service
+from swarm_api.spec.templates import TemplateError, expand_container
+from swarm_api.spec.written_data import written_data
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
+from swarm_api.states import has_options
+
+from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
+from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
+from swarm_manager.core.releases import admitted_spec
+from swarm_manager.core.schedule.copies import copy_on
+from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for
+from swarm_manager.core.schedule.template_values import values_on
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+_HOST = re.compile(r"""(?:\s-h\s*|host[= ]|@|://)["']?([\w.-]++)(?![^\s/]*@)""", re.IGNORECASE)
+_VARIABLE = re.compile(r"\$\{?(\w+)\}?")
+_HOST_VARIABLES = ("PGHOST", "MYSQL_HOST")
+
+
+@dataclass(frozen=True)
+class Loader:
+    """What loads the dump of one copy on a node."""
+
+    task: Task  # without an id
+    policy: BackupPolicy
+    written: frozenset[str]  # the volumes and folders that it may write
+
+    def command(self, task_id: str) -> TaskCommand:
+        """Return the load."""
+        timeout_s = min(self.policy.timeout.seconds, 2**31)
+        return TaskCommand(task_id=task_id, command=self.policy.load.command, timeout_seconds=timeout_s)
+
+    def as_sent(self, view: View, task_id: str) -> DumpLoader:
+        """Return it with all that its node needs."""
+        task = copy_of(self.task)
+        task.id = task_id
+        return DumpLoader(task=task, needs=needs_of(view, task))
+
+
+def nodes_stage(view: View) -> bool:
+    """Say whether all nodes have the calls of node_restores.proto."""
+    return cluster_version(view.cluster) >= Release(0, 4)
+
+
+def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
+    """Return the loader of the series' dumps; None if no service has a `load` that works without network."""
+    covered = next((found for found in covered_copies(view) if found.series and found.series.id == series.id), None)
+    return loader_for(view, covered, node_id) if covered else None
+
+
+def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
+    """As `loader_of`, for a copy."""
+    service, policy, node = view.named(SERVICE, covered.service), covered.policy, view.nodes.get(node_id)
+    if not (nodes_stage(view) and service and node and policy and policy.load.command):
+        return None
+    task = _task(view, service, covered, node)
+    spec = copy_of(task.spec)
+    with suppress(TemplateError):  # the node says what is wrong
+        spec.container.CopyFrom(expand_container(spec.container, values_on(task, node)))
+    written = written_data(spec)
+    if name_of(covered.volume) not in written or _calls_other_service(view, service, policy):
+        return None
+    return Loader(task, policy, written)
+
+
+def companions(view: View, loader: Loader, restored: set[str]) -> Iterator[str]:
+    """Yield the other data of which the loader gets a copy. It can only read those that other nodes may share."""
+    with_options = {mount.source for mount in loader.task.spec.container.mounts if mount.volume_driver_opts}
+    for name in sorted(loader.written - restored - with_options):
+        volume = view.named(VOLUME, name) or Volume()
+        is_own = not name.startswith("/") or copy_on(volume, loader.task.node_id) is not None
+        if is_own and not has_options(volume) and not any(is_below(other, name) for other in restored):
+            yield name
+
+
+def loading_specs(view: View, node_id: str) -> Iterator[TaskSpec]:
+    """Yield the specs with which the node may be loading dumps."""
+    for series in view.backup_series.values():
+        is_restored = is_restoring(series) and series.restore.is_isolated and series.restore.node_id == node_id
+        is_tested = series.test.id and series.spec.node_id == node_id
+        if (is_restored or is_tested) and (loader := loader_of(view, series, node_id)):
+            yield loader.task.spec
+
+
+def _task(view: View, service: Service, covered: Covered, node: Node) -> Task:
+    task = Task(service_id=service.id, service_annotations=service.spec.annotations, node_id=node.id)
+    task.spec.CopyFrom(admitted_spec(service).task)
+    task.slot = _slot(service, covered)
+    task.node_hostname = machine_hostname(node)
+    policy, bind_roots = policy_of(view.cluster, name_of(service))
+    if policy == PRIVILEGE_POLICY_RESTRICTED:
+        task.restricted = True
+        task.bind_roots.extend(bind_roots)
+    of_slot = (volume for volume in kept_for(view, service) if volume.anonymous.slot == task.slot)
+    inherit(task, (volume for volume in of_slot if copy_on(volume, covered.copy.node_id) or copy_on(volume, node.id)))
+    del task.spec.networks[:]
+    del task.spec.container.devices[:]  # a disk among them would be live data
+    task.spec.container.hosts.extend(f"{name}:127.0.0.1" for name in sorted(_names(service)))
+    return task
+
+
+def _slot(service: Service, covered: Covered) -> int:
+    for name, _, slot in (user.partition("/") for user in covered.copy.users):
+        if name == name_of(service) and slot.isdigit():
+            return int(slot)
+    return 1 if service.spec.HasField("replicated") else 0
+
+
+def _names(service: Service) -> set[str]:
+    networks = ["", *(attachment.target for attachment in service.spec.task.networks)]
+    return {name_of(service), *(alias for network in networks for alias in aliases_of(service, network))}
+
+
+def _calls_other_service(view: View, service: Service, policy: BackupPolicy) -> bool:
+    """Say whether the load is seen to be the client of another service, as `psql -h db` is in a helper of `db`."""
+    spec = admitted_spec(service).task
+    if shared_service(spec):
+        return True
+    env = {name: value for name, _, value in (entry.partition("=") for entry in spec.container.env)}
+    text = _VARIABLE.sub(lambda found: env.get(found[1], ""), " ".join(policy.load.command))
+    hosts = {*_HOST.findall(text), *(env.get(name) for name in _HOST_VARIABLES)} - _names(service)
+    neighbours = {other for attachment in spec.networks for other in view.services_in_network(attachment.target)}
+    return any(hosts & _names(view.services[other]) for other in neighbours)

@@ -1,0 +1,317 @@
+"""Restores of data that belong together, and test restores of dumps (node_restores.proto).
+
+Theory of operation
+    Each volume gets scratch files next to its own: those of a backup, or a copy of the present ones into which a dump
+    is loaded, because a dump may cover only a part. Nothing live changes until the leader asks for the swap. All work
+    belongs to the call, so a leader cancels it by hanging up.
+
+    If a service does not start on the copy, its dump goes into empty files, and the old ones are kept.
+"""
+
+import asyncio
+import tempfile
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import IO, TypeVar
+from weakref import WeakValueDictionary
+
+from swarm_api.files.atomic_file import sync_folder
+from swarm_api.files.machine_files import on_machine
+from swarm_api.ids import new_id
+from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
+from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
+from swarm_api.restic.errors import ResticError
+from swarm_api.restic.repository import Restic
+from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.volumes_pb2 import VolumeChunk
+
+from swarm_worker.engine.calls import loaders, system
+from swarm_worker.rpc.backups import BackupRpcs
+from swarm_worker.rpc.dump_loads import DumpLoads, Loading, StartAgainError, container_name
+from swarm_worker.rpc.volumes import explained
+from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
+from swarm_worker.tasks.scratch import Scratch, folder_in, machine_path
+from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
+from swarm_worker.volumes.reader import read_folder
+from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks
+from swarm_worker.volumes.staging import Staging, clear_noted
+from swarm_worker.volumes.swap import swapped
+from swarm_worker.volumes.writer import refuse_privileged_attributes
+
+T = TypeVar("T")
+
+_PROGRESS_INTERVAL_S = 0.25
+_RETRY_INTERVAL_S = 1.0
+
+
+@dataclass
+class _Restore:
+    """One call of StageRestore."""
+
+    request: StageRestoreRequest
+    progress: RestoreProgress = field(default_factory=RestoreProgress)
+    may_swap: asyncio.Event = field(default_factory=asyncio.Event)
+    folders: dict[str, Path] = field(default_factory=dict)  #: the present files, by the name of the data
+    loadings: list[Loading] = field(default_factory=list)
+    work: asyncio.Task[None] | None = None
+
+    @property
+    def parts(self) -> dict[str, RestoreSnapshotRequest]:
+        return {part.volume: part for part in self.request.parts}
+
+    @property
+    def names(self) -> list[str]:
+        """All data that it may write; a folder comes before those in it."""
+        return sorted({*self.parts, *self.request.companions})
+
+    @property
+    def unusable(self) -> set[str]:
+        """The data on which their service did not start."""
+        return {part.volume for loading in self.loadings if loading.has_failed_to_start for part, _ in loading.dumps}
+
+    def begins_with_copy(self, name: str) -> bool:
+        if self.request.is_test:  # the service may need what its other mounts have, such as its settings
+            return name not in self.parts and bool(self.unusable)
+        return name not in self.unusable
+
+    def keeps_old_files(self, name: str) -> bool:
+        return name in self.unusable or (name not in self.parts and bool(self.unusable))
+
+
+class RestoreRpcs(BackupRpcs, DumpLoads):
+    """StageRestore and SwapRestored."""
+
+    async def StageRestore(self, request: StageRestoreRequest) -> AsyncIterator[RestoreProgress]:
+        """Make the new files, and put them in place when the leader says so."""
+        earlier = self._restores.get(request.id)
+        if earlier and earlier.work:
+            earlier.work.cancel()
+        restore = self._restores[request.id] = _Restore(request)
+        work = restore.work = asyncio.create_task(self._restore(restore, earlier))
+        try:
+            while not (await asyncio.wait({work}, timeout=_PROGRESS_INTERVAL_S))[0]:
+                yield restore.progress
+            if work.cancelled():
+                raise UnavailableError("Another call has taken over.")
+            work.result()
+            yield RestoreProgress(is_complete=True)
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
+        finally:
+            if not work.cancelling():
+                work.cancel()
+            self._background.start(_ended(restore))
+
+    async def SwapRestored(self, request: SwapRestoredRequest) -> SwapRestoredResponse:
+        """Let a staged restore go on."""
+        restore = self._restores.get(request.id)
+        if restore is None or not restore.progress.is_staged:
+            raise UnavailableError("The restore was interrupted.")
+        restore.may_swap.set()
+        return SwapRestoredResponse()
+
+    async def clear_restores(self, notes: Sequence[Path]) -> None:
+        """Remove the loaders and the scratch files that the last worker left."""
+        for note in notes:
+            while not await self._try_to_remove(container_name(note)):  # noqa: ASYNC110 - the engine may start later
+                await asyncio.sleep(_RETRY_INTERVAL_S)
+        for note in notes:
+            await asyncio.to_thread(clear_noted, note)
+
+    async def _try_to_remove(self, container: str) -> bool:
+        try:
+            await loaders.remove(self._engine, container)
+        except EngineError as error:
+            return not isinstance(error, UnavailableError)
+        return True
+
+    @cached_property
+    def _restores(self) -> WeakValueDictionary[str, _Restore]:
+        return WeakValueDictionary()
+
+    async def _restore(self, restore: _Restore, earlier: _Restore | None) -> None:
+        request = restore.request
+        if earlier is not None:
+            await uninterrupted(_ended(earlier))
+        async with AsyncExitStack() as stack:
+            stack.enter_context(explained(request.parts[0].volume, "restored"))
+            if request.is_test:
+                await self._find_folders(restore)
+            else:
+                await self._reserve_folders(restore, stack)
+                if all(map(self._is_restored, _as_marked(restore))):
+                    return None
+                _refuse_other_files(restore)
+            for loader in request.loaders:
+                loading = await stack.enter_async_context(self._prepared_loading(loader, restore.progress))
+                restore.loadings.append(loading)
+                for part in request.parts:
+                    if part.load.task_id == loader.task.id:
+                        restore.progress.activity = f"Reading the dump of {part.volume}."
+                        loading.dumps.append((part, await self._fetched_dump(part, stack)))
+            while True:
+                with suppress(StartAgainError):
+                    return await self._attempt(restore)
+
+    async def _find_folders(self, restore: _Restore) -> None:
+        for name in restore.names:
+            with suppress(NotFoundError, RefusedError, OSError):
+                if not name.startswith("/"):
+                    restore.folders[name] = (await self._volume(name)).folder
+                elif (folder := data_folder(name, self._paths.state_dir, follows_links=False)).exists():
+                    restore.folders[name] = folder
+
+    async def _reserve_folders(self, restore: _Restore, stack: AsyncExitStack) -> None:
+        """Lock the data, and make those that are missing. A companion that cannot be swapped is left out."""
+        privileged = all(part.privileged for part in restore.request.parts)
+        for name in restore.names:
+            if (lock := self._writing(name)).locked():
+                restore.progress.activity = f"Waiting for other work on {name} to end."
+            await stack.enter_async_context(lock)
+            try:
+                with explained(name, "written"):
+                    if name.startswith("/"):
+                        place = replaceable_folder(name, self._paths.state_dir, follows_links=privileged)
+                        restore.folders[name] = stack.enter_context(place)
+                    else:
+                        restore.folders[name] = await stack.enter_async_context(self._folder_to_restore(name))
+            except RefusedError:
+                if name in restore.parts:
+                    raise
+
+    async def _fetched_dump(self, part: RestoreSnapshotRequest, stack: AsyncExitStack) -> IO[bytes]:
+        disk = await self._volumes_folder()
+        dump = stack.enter_context(tempfile.TemporaryFile(dir=disk))  # noqa: SIM115 - the stack closes it
+        async with Restic(part.repository).loading(part.snapshot.id, filename(is_dump=True)) as restic:
+            await restic.on_thread(receive_dump, restic, part.snapshot, dump, disk)
+        return dump
+
+    async def _volumes_folder(self) -> Path:
+        return on_machine(f"{await system.root_dir(self._engine)}/volumes")
+
+    async def _attempt(self, restore: _Restore) -> None:
+        scratches: dict[str, Scratch] = {}
+        journal = self._paths.swaps_dir / f"{new_id()}.json"
+        del restore.progress.warnings[:]
+        try:
+            for name in restore.names:
+                with explained(name, "written"):
+                    await self._fill_scratch(restore, name, scratches)
+            for loading in restore.loadings:
+                await self._load_into(scratches, loading)
+            if not restore.request.is_test:
+                await self._swap(restore, scratches, journal)
+        finally:
+            if not journal.exists():  # else old files are among these, and the next worker puts them back
+                await _on_thread(_clear, list(scratches.values()))
+
+    async def _fill_scratch(self, restore: _Restore, name: str, scratches: dict[str, Scratch]) -> None:
+        part, present = restore.parts.get(name), restore.folders.get(name)
+        if part is None and present is None:
+            return
+        inner = folder_in(scratches, name)
+        if inner is None:
+            scratch = scratches[name] = await self._new_scratch(restore, name)
+            await _on_thread(scratch.staging.note_as, scratch.note)
+            await _on_thread(scratch.staging.write, VolumeChunk())
+        if part is not None and not part.HasField("load"):
+            restore.progress.activity = f"Reading the backup of {name}."
+            await (_fetch_files(part, scratch.staging) if inner is None else _fetch_inner_files(part, inner))
+        elif inner is None and scratch.present and restore.begins_with_copy(name):
+            restore.progress.activity = f"Copying the present files of {name}."
+            await _copy(scratch.present, scratch.staging, live=restore.request.is_test)
+        elif inner is None:
+            scratch.began_empty = True
+
+    async def _new_scratch(self, restore: _Restore, name: str) -> Scratch:
+        present = restore.folders.get(name)
+        if present and not any(present.iterdir()) and present.stat().st_uid == 0:  # as new, so the image decides
+            present = None
+        is_kept = present is not None and restore.keeps_old_files(name) and not restore.request.is_test
+        note = self._paths.restores_dir / f"{'before-restore' if is_kept else 'restoring'}.{new_id()}"
+        neighbour = await self._volumes_folder() if restore.request.is_test else restore.folders[name]
+        return Scratch(Staging(neighbour, note.name), note, present, keeps_old_files=is_kept)
+
+    async def _swap(self, restore: _Restore, scratches: dict[str, Scratch], journal: Path) -> None:
+        changed = {}
+        for name, scratch in scratches.items():
+            if name in restore.parts or not await _on_thread(scratch.is_untouched):
+                changed[name] = scratch
+                await _on_thread(scratch.staging.sync)
+        kept = {name: scratch for name, scratch in changed.items() if scratch.keeps_old_files}
+        restore.progress.warnings.extend(
+            f"The service did not start on the files of {name}, so what its dump lacks may be missing now. "
+            f"They are kept on the node in {machine_path(scratch.staging.files)}; delete them when you are done."
+            for name, scratch in kept.items()
+        )
+        restore.progress.activity = "Replacing the old files."
+        restore.progress.is_staged = True
+        await restore.may_swap.wait()
+        for name in changed:
+            await self._refuse_running(name)
+        with swapped([scratch.staging for scratch in changed.values()], journal):  # on the loop: no task starts between
+            for part in _as_marked(restore):
+                self._mark_restored(part)
+            for scratch in kept.values():
+                scratch.note.unlink()
+                sync_folder(scratch.note.parent)
+
+
+def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:
+    """Name the present folders in the marks of a completed restore, so that none holds for a swap that was undone."""
+    return [
+        RestoreSnapshotRequest(id=f"{part.id} {restore.folders[name].stat().st_ino}", volume=name)
+        for name, part in restore.parts.items()
+    ]
+
+
+def _refuse_other_files(restore: _Restore) -> None:
+    folders = restore.folders.values()
+    for name, part in restore.parts.items():
+        entries = restore.folders[name].iterdir()
+        others = (entry for entry in entries if not any(folder.is_relative_to(entry) for folder in folders))
+        if not part.replace and any(others):
+            raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
+
+
+async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging) -> None:
+    async with Restic(part.repository).loading(part.snapshot.id, filename(is_dump=part.snapshot.is_dump)) as restic:
+
+        def write() -> None:
+            for chunk in received_chunks(restic, part.snapshot):
+                if not part.privileged:
+                    refuse_privileged_attributes(chunk)
+                staging.write(chunk)
+
+        await restic.on_thread(write)
+
+
+async def _fetch_inner_files(part: RestoreSnapshotRequest, folder: Path) -> None:
+    """Replace a folder among the scratch files of another, with which it is then swapped."""
+    staging = Staging(folder, new_id())
+    await _fetch_files(part, staging)
+    staging.exchange()
+    await _on_thread(staging.clear)
+
+
+async def _copy(folder: Path, staging: Staging, *, live: bool) -> None:
+    with closing(read_folder(folder, live=live)) as chunks:
+        while chunk := await _on_thread(lambda: next(chunks, None)):
+            await _on_thread(staging.write, chunk)
+
+
+def _clear(scratches: Sequence[Scratch]) -> None:
+    for scratch in scratches:
+        clear_noted(scratch.note)
+
+
+async def _ended(restore: _Restore) -> None:
+    if restore.work is not None:
+        await asyncio.gather(restore.work, return_exceptions=True)
+
+
+async def _on_thread(work: Callable[..., T], *arguments: object) -> T:
+    return await uninterrupted(asyncio.to_thread(work, *arguments))
