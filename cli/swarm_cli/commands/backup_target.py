@@ -6,18 +6,39 @@ import click
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_target_state_pb2 import BackupTarget, BackupTargetSpec
 from swarm_api.kinds import name_of
+from swarm_api.syntax.quantities import parse_duration
+from swarm_api.text.durations import duration
 
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
+from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.password import passphrase_option, read_passphrase
 from swarm_cli.local.target_access import read_target, target_options
 from swarm_cli.render.inspect import show_objects
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _POLL_INTERVAL_S = 0.3
+_LONGEST_AGE_S = 3650 * 86400
+
+
+def _parse_age_s(text: str) -> int:
+    age_s = parse_duration(text).seconds
+    if age_s and text.strip()[-1].isdigit():
+        raise ValueError(f"{text!r} has no unit: write something like 30d or 12h.")
+    if age_s > _LONGEST_AGE_S:
+        raise ValueError(f"{text!r} is too long: give at most 3650d.")
+    return age_s
+
+
+_min_age_option = click.option(
+    "--min-age",
+    "min_age_s",
+    type=ParamType("duration", _parse_age_s),
+    help="Delete no backup that is younger, whatever its x-backup says (a new target: 7d; none: 0).",
+)
 
 
 @click.group("backup-target")
@@ -32,8 +53,9 @@ def backup_target() -> None:
 @click.argument("name")
 @click.argument("url")
 @passphrase_option
+@_min_age_option
 @target_options
-def add(name: str, url: str, passphrase_file: str | None, **access: str) -> None:
+def add(name: str, url: str, min_age_s: int | None, passphrase_file: str | None, **access: str) -> None:
     """Test a target and add it.
 
     URL is s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH, or the absolute path of a folder that all nodes
@@ -41,7 +63,10 @@ def add(name: str, url: str, passphrase_file: str | None, **access: str) -> None
     """
     client = current().client
     passphrase = read_passphrase(passphrase_file, is_new=True)
-    echo(name_of(client.backup_targets.add(*read_target(url, access, name=name, passphrase=passphrase))))
+    spec, credentials = read_target(url, access, name=name, passphrase=passphrase)
+    if min_age_s is not None:
+        spec.min_age_s = min_age_s
+    echo(name_of(client.backup_targets.add(spec, credentials)))
 
 
 @backup_target.command("ls")
@@ -53,10 +78,19 @@ def list_() -> None:
     targets = current().client.backup_targets.list()
 
     def table() -> Table:
-        shown = Table([Column("NAME"), Column("URL"), Column("STATE SAVED"), Column("ERROR", may_wrap=True)])
+        shown = Table(
+            [
+                Column("NAME"),
+                Column("URL"),
+                Column("STATE SAVED"),
+                Column("MIN AGE", rank=1),
+                Column("ERROR", may_wrap=True),
+            ]
+        )
         for target in targets:
             saved = ago(Timestamp(seconds=target.state.taken_s)) if target.state.taken_s else "not yet"
-            shown.add(name_of(target), target.spec.url, saved, target.state.error, of=target)
+            min_age = duration(target.spec.min_age_s) if target.spec.min_age_s else "none"
+            shown.add(name_of(target), target.spec.url, saved, min_age, target.state.error, of=target)
         return shown
 
     current().show(list(targets), table)
@@ -73,12 +107,16 @@ def inspect(names: tuple[str, ...]) -> None:
 @backup_target.command()
 @click.argument("name")
 @click.option("--url", default="", metavar="URL", help="New address of the same backups.")
+@_min_age_option
 @target_options
-def update(name: str, url: str, **access: str) -> None:
-    """Change a target's address or keys, if the new ones work."""
-    if not url and not any(access.values()):
-        raise InputError("There is nothing to change: give a new address or key.")
-    echo(name_of(current().client.backup_targets.update(*read_target(url, access, name=name))))
+def update(name: str, url: str, min_age_s: int | None, **access: str) -> None:
+    """Change a target's address, keys or minimum age, if it then works."""
+    if not url and min_age_s is None and not any(access.values()):
+        raise InputError("There is nothing to change: give a new address, key or minimum age.")
+    spec, credentials = read_target(url, access, name=name)
+    if min_age_s is not None:
+        spec.min_age_s = min_age_s
+    echo(name_of(current().client.backup_targets.update(spec, credentials, on_warning=warn)))
 
 
 @backup_target.command()
@@ -115,7 +153,7 @@ def remove(names: tuple[str, ...], force: bool) -> None:
     """Remove targets from the cluster. Their files stay."""
 
     def act(name: str) -> None:
-        current().client.backup_targets.remove(name, force=force)
+        current().client.backup_targets.remove(name, force=force, on_warning=warn)
         echo(name)
 
     each(names, "removal", act)

@@ -379,7 +379,7 @@ def remove(names: tuple[str, ...]) -> None:
     """Remove services and their tasks."""
 
     def act(name: str) -> None:
-        current().client.services.remove(name)
+        current().client.services.remove(name, on_warning=warn)
         echo(name)
 
     each(names, "removal", act)

@@ -266,5 +266,7 @@ def rm(names: tuple[str, ...], detach: bool, timeout_s: float) -> None:
     each(
         names,
         "removal",
-        lambda name: follow_removal(current(), current().client.stacks.remove(name), Wait(detach, timeout_s=timeout_s)),
+        lambda name: follow_removal(
+            current(), current().client.stacks.remove(name, on_warning=warn), Wait(detach, timeout_s=timeout_s)
+        ),
     )

@@ -39,8 +39,8 @@ def volume_table(
     `services` are those that use each volume now, by its id. Without them, the rows name all that ever did.
     """
     table = Table([*_COLUMNS, Column("LAST BACKUP")] if backups else _COLUMNS)
-    recorded = sorted((one.series for one in backups if one.series.records), key=lambda one: one.records[-1].taken_s)
-    taken_s = {(name_of(series), series.spec.node_id): series.records[-1].taken_s for series in recorded}
+    ranked = sorted(backups, key=lambda status: (status.HasField("policy"), status.last_good.taken_s))
+    statuses = {(name_of(status.series), status.series.spec.node_id): status for status in ranked}
     for one in volumes:
         names = volume_users(one)
         if services is not None and not one.HasField("anonymous"):  # that one has no other name than its service's
@@ -51,12 +51,19 @@ def volume_table(
             users += f" at {one.anonymous.target}{'' if is_in_use else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
         cells = [name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at)]
-        if backups:  # of several copies, the one that would lose the most counts
+        if backups:
             copies = (copy for copy in one.data if copy.state != copy.STATE_OCCUPIED)
-            oldest_s = min((taken_s.get((name_of(one), copy.node_id), 0) for copy in copies), default=0)
-            cells.append(ago(Timestamp(seconds=oldest_s)) or "never")
+            cells.append(_last_backup([statuses.get((name_of(one), copy.node_id), BackupStatus()) for copy in copies]))
         table.add(*cells, of=one)
     return table
+
+
+def _last_backup(copies: Sequence[BackupStatus]) -> str:
+    """Show the age of the copy that would lose the most, and the worst verdict unless that is ok."""
+    oldest_s = min((status.last_good.taken_s for status in copies), default=0)
+    age = ago(Timestamp(seconds=oldest_s)) or "never"
+    verdicts = [status.verdict for status in copies if status.verdict.state not in ("", "ok", "scheduled")]
+    return f"{age} ({max(verdicts, key=lambda verdict: verdict.severity).state})" if verdicts else age
 
 
 def volume_users(volume: Volume) -> set[str]:

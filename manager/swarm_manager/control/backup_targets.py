@@ -10,6 +10,7 @@ from swarm_api.defaults import MAX_BACKUP_TARGETS, MIN_PASSPHRASE_LENGTH
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, name_of, redacted
 from swarm_api.naming import name_error
+from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.targets import STATE_REPOSITORY, TargetError, foreign_settings, repository_in
 from swarm_api.types_pb2 import Remedy
@@ -17,6 +18,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.backup_repositories import prepare_target
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, target_of
+from swarm_manager.core.backups.retention import DEFAULT_MIN_AGE_S
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
@@ -42,6 +44,8 @@ class BackupTargetRpcs(ServicerBase):
 
         def decide(view: View, changes: ChangeSetBuilder) -> api.AddBackupTargetResponse:
             target.state.wanted_index = view.index + 1
+            if not target.spec.HasField("min_age_s") and cluster_version(view.cluster) >= Release(0, 4):
+                target.spec.min_age_s = DEFAULT_MIN_AGE_S
             changes.create(_checked(view, target))
             return api.AddBackupTargetResponse(target=redacted(target))
 

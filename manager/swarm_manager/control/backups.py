@@ -1,5 +1,7 @@
 """Lists the backups of volumes and folders, and asks for new ones."""
 
+import time
+
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
     AcceptBackupRequest,
@@ -22,11 +24,12 @@ from swarm_manager.control.permitted import require, sees
 from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
-from swarm_manager.core.backups.doubts import accept
+from swarm_manager.core.backups.doubts import with_accepted
 from swarm_manager.core.backups.moments import join_runs, taken_together
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named, target_of, with_defaults
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.timing import due_s
+from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -45,15 +48,20 @@ class BackupsRpcs(ServicerBase):
     async def ListBackups(self, request: ListBackupsRequest) -> ListBackupsResponse:
         """Return the series that the caller may see. Commands are left out, as they may hold passwords."""
         view, names, reply = await self._view(), set(request.volumes), ListBackupsResponse()
-        policies = {covered.series.id: covered.policy for covered in covered_copies(view) if covered.series}
+        copies = {covered.series.id: covered for covered in covered_copies(view) if covered.series}
+        now_s = int(time.time())
         visible = filter(sees(view), view.backup_series.values())
         for series in sorted(visible, key=lambda series: (name_of(series), series.spec.node_name, series.id)):
             if names and name_of(series) not in names:
                 continue
-            status = reply.backups.add(series=series)
+            covered = copies.get(series.id)
+            verdict = verdict_of(view, series, covered, now_s, zone_of)
+            status = reply.backups.add(
+                series=series, verdict=verdict.judgement, remedy=verdict.remedy, last_good=verdict.last_good
+            )
             if series.HasField("run"):
                 status.series.run.policy.CopyFrom(without_commands(series.run.policy))
-            if policy := policies.get(series.id):
+            if covered and (policy := covered.policy):
                 status.policy.CopyFrom(without_commands(policy))
                 status.next_s = due_s(series, policy, zone_of)
                 if target := target_of(view, policy):
@@ -96,9 +104,8 @@ class BackupsRpcs(ServicerBase):
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> AcceptBackupResponse:
             series, record = _doubtful(view, request)
             require(view, ["update"], VOLUME.noun, series.spec.owner)
-            changed = copy_of(series)
-            accept(changed, record.snapshot_id)
-            changes.update(changed)
+            for changed in with_accepted(view, series, record):
+                changes.update(changed)
             return AcceptBackupResponse(record=record)
 
         return await write(self._store, request, AcceptBackupResponse, decide)

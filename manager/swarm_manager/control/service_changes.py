@@ -11,6 +11,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError, plan_action
 
+from swarm_manager.control import protection_checks
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.service_updates import restarted, rolled_back, with_grace, with_spec
@@ -44,17 +45,23 @@ class ServiceChangeRpcs(ServicerBase):
         return await write(self._store, request, ChangeServicesResponse, decide)
 
     async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
-        """Return the warnings about new replicas that a scale or a rollback would give."""
+        """Return the warnings about data that a scale, a rollback or a removal would give."""
         view = await self._view()
         service = find(view, SERVICE, request.id)
         changed = copy_of(service)
         if request.HasField("rollback_to"):
             changed = rolled_back(service, request.rollback_to, self._store.clock.read().now)
+        elif request.remove:
+            changed.pending_delete = True
         elif service.spec.HasField("replicated"):
             changed.spec.replicated.replicas = request.replicas
         before = service.spec.replicated
         warnings = new_replica_warnings(view, changed, before.replicas or before.stopped_replicas)
-        return PreviewServiceChangeResponse(warnings=dict.fromkeys(warnings))
+        reply = PreviewServiceChangeResponse(warnings=dict.fromkeys(warnings))
+        changes = ChangeSetBuilder()
+        changes.update(changed)
+        protection_checks.review(view, changes.change_set, reply)
+        return reply
 
 
 def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:

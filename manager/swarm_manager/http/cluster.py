@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
 from swarm_manager.core.cluster.image_copies import reported_shortages
 from swarm_manager.core.cluster.warnings import problems
@@ -22,6 +23,7 @@ from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import health
+from swarm_manager.time_zones import zone_of
 
 _TASKS_AT_ONCE = 1000  # between two points at which others may run
 
@@ -67,13 +69,16 @@ def _backup_metrics(view: View) -> Iterator[Metric]:
     taken = family("raftswarm_backup_timestamp_seconds", "When the last good backup began; 0: there is none")
     size = family("raftswarm_backup_size_bytes", "Size of the last good backup")
     failures = family("raftswarm_backup_failures", "Backups that failed since the last good one")
+    is_ok = family("raftswarm_backup_ok", "1 if the backups are ok, apart from work that is under way")
     for covered in covered_copies(view) if view.backup_series else ():
         if series := covered.series:
             labels = [name_of(series), covered.copy.node_id]
-            taken.add_metric(labels, series.records[-1].taken_s if series.records else 0)
-            size.add_metric(labels, series.records[-1].size_bytes if series.records else 0)
+            verdict = verdict_of(view, series, covered, int(time.time()), zone_of)
+            taken.add_metric(labels, verdict.last_good.taken_s if verdict.last_good else 0)
+            size.add_metric(labels, verdict.last_good.size_bytes if verdict.last_good else 0)
+            is_ok.add_metric(labels, int(not verdict.faults))
             failures.add_metric(labels, series.last.failures)
-    yield from (taken, size, failures)
+    yield from (taken, size, failures, is_ok)
     states = {name_of(target): target.state.taken_s for target in view.backup_targets.values()}
     yield gauges("raftswarm_state_backup_timestamp_seconds", "When the state was last backed up", "target", states)
 

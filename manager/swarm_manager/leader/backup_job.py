@@ -10,18 +10,22 @@ from typing import Protocol
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoredSnapshot, StoreSnapshotRequest
 from swarm_api.restic.errors import ResticError
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
 
+from swarm_manager.core.backups.doubts import note_doubts
 from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
+from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, UnavailableError
 from swarm_manager.leader.jobs import NodeLine, SilentNodeError, change_series, commit
@@ -30,6 +34,7 @@ from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
 _MAX_ATTEMPTS = 3
+_MAX_WARNINGS = 5
 _CONNECT_S = 15  # nodes take a moment to find a new leader
 _POLL_INTERVAL_S = 0.05
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{8,64}")  # it comes from a node, and becomes an argument of restic
@@ -84,6 +89,8 @@ class BackupJob:
         if self.group[0].run.attempts >= _MAX_ATTEMPTS:
             raise BackupError(f"The leader changed {_MAX_ATTEMPTS} times during the backup; check the managers.")
         targets = [await self._ready_target(series) for series in self.group]
+        now_ns = ns(self.store.clock.read().now)
+        sources = {series.id: source_of(self.store.snapshot, series, now_ns) for series in self.group}
         await self._stop_tasks()
         taken_s = int(self.wall_s())
         requests = [self._request(series, target) for series, target in zip(self.group, targets, strict=True)]
@@ -91,6 +98,7 @@ class BackupJob:
             for series, target, request in zip(self.group, targets, requests, strict=True):
                 stored = await anext(snapshots, StoredSnapshot())
                 self._records[series.id] = self._record(series, target, request, stored, taken_s)
+                self._records[series.id].MergeFrom(sources[series.id])
 
     async def _ready_target(self, series: BackupSeries) -> BackupTarget:
         policy = series.run.policy
@@ -129,6 +137,9 @@ class BackupJob:
             is_dump=request.HasField("dump"),
             node_name=series.spec.node_name,
             moment_id=series.run.moment_id,
+            changed_files=stored.changed_files,
+            vanished_files=stored.vanished_files,
+            warnings=[warning[:MAX_PROBLEM_LENGTH] for warning in stored.warnings[:_MAX_WARNINGS]],
         )
 
     async def _stop_tasks(self) -> None:
@@ -189,13 +200,17 @@ class BackupJob:
         """End the runs that were not cancelled meanwhile; with a reason, as failed."""
         stored = filter(None, (view.backup_series.get(series.id) for series in self.group))
         group = [copy_of(series) for series in stored if job_id(series) == self._id]
+        records = {series_id: copy_of(record) for series_id, record in self._records.items()}
+        if not why:
+            note_doubts(group, records)
         for series in group:
             if why:
                 fail(series, why, int(self.wall_s()))
                 if series.id in self._records:  # half a moment is no backup
                     series.expired.append(self._records[series.id])
             else:
-                succeed(series, self._records[series.id], zone_of)
+                target = view.backup_targets.get(records[series.id].target_id, BackupTarget())
+                succeed(series, records[series.id], zone_of, target.spec.min_age_s)
         keep_whole_moments(view, group)
         for series in group:
             changes.update(series)

@@ -63,6 +63,7 @@ from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import now_timestamp
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import cluster_of
+from swarm_manager.time_zones import zone_of
 
 _NODES_AT_ONCE = 8
 _NEIGHBOURS = 8  # that probe a node; in a cluster of up to nine, all others do
@@ -103,7 +104,8 @@ class DoctorRpcs:
                 async with self._turns, asyncio.timeout(_NODE_TIMEOUT_S):
                     found = await self._examine(calls, node, _probers(everyone, node), expected)
                 found += proxy_checks(view, node.id)
-                found.append(backup_check(view, (one for one in copies if one.copy.node_id == node.id)))
+                own_copies = (covered for covered in copies if covered.copy.node_id == node.id)
+                found.append(backup_check(view, own_copies, int(time.time()), zone_of))
             except _NO_ANSWER as error:
                 finding = f"It cannot be checked from here. {str(error) or 'It does not answer in time.'}"
                 found = [

@@ -1,6 +1,6 @@
 """The places that backups go to, as `client.backup_targets`."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from swarm_api import backup_targets_pb2 as api
 from swarm_api.backup_target_state_pb2 import BackupCredentials, BackupTarget, BackupTargetSpec
@@ -29,14 +29,25 @@ class BackupTargets:
         request = api.ListBackupTargetsRequest(names=names)
         return self._connection.call_on(lambda channel: BackupTargetsStub(channel).ListBackupTargets, request).targets
 
-    def update(self, spec: BackupTargetSpec, credentials: BackupCredentials | None = None) -> BackupTarget:
+    def update(
+        self,
+        spec: BackupTargetSpec,
+        credentials: BackupCredentials | None = None,
+        *,
+        on_warning: Callable[[str], None] = lambda _: None,
+    ) -> BackupTarget:
         """Change the fields that are set, if any, and have the cluster's state stored there again."""
         request = api.UpdateBackupTargetRequest(spec=spec, credentials=credentials, request_id=new_id())
-        return self._connection.call_on(
+        response = self._connection.call_on(
             lambda channel: BackupTargetsStub(channel).UpdateBackupTarget, request, _TEST_S, attempt_s=_TEST_S
-        ).target
+        )
+        for warning in response.warnings:
+            on_warning(warning)
+        return response.target
 
-    def remove(self, name: str, *, force: bool = False) -> None:
+    def remove(self, name: str, *, force: bool = False, on_warning: Callable[[str], None] = lambda _: None) -> None:
         """Forget a target, and with `force` the backups that are recorded there. Its files stay."""
         request = api.RemoveBackupTargetRequest(name=name, force=force, request_id=new_id())
-        self._connection.call_on(lambda channel: BackupTargetsStub(channel).RemoveBackupTarget, request)
+        response = self._connection.call_on(lambda channel: BackupTargetsStub(channel).RemoveBackupTarget, request)
+        for warning in response.warnings:
+            on_warning(warning)

@@ -15,6 +15,7 @@ from swarm_api.backups_pb2 import (
 )
 from swarm_api.backups_pb2_grpc import BackupsStub
 from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.compat._verdicts import add_verdict
 from swarm_api.ids import new_id
 
 _POLL_INTERVAL_S = 0.2
@@ -29,7 +30,11 @@ class Backups:
     def list(self, volumes: Sequence[str] = ()) -> ListBackupsResponse:
         """Return the backups of these volumes and folders, or of all."""
         request = ListBackupsRequest(volumes=volumes)
-        return self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
+        listed = self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
+        for status in listed.backups:
+            if not status.HasField("verdict"):
+                add_verdict(status)
+        return listed
 
     def run(self, volumes: Sequence[str] = (), *, target: str = "") -> RunBackupsResponse:
         """Start backups of these volumes and folders, or of all with a schedule, without waiting for them."""

@@ -288,12 +288,17 @@ class Client:
         """The cluster's settings, without its keys."""
         return self.connection.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster
 
-    def edit_cluster(self, change: Callable[[ClusterSpec], None]) -> Cluster:
+    def edit_cluster(
+        self, change: Callable[[ClusterSpec], None], *, on_warning: Callable[[str], None] = lambda _: None
+    ) -> Cluster:
         """Read, change and write the settings; retried after a conflict, so `change` may run several times."""
 
         def write(cluster: Cluster, spec: ClusterSpec) -> Cluster:
             request = UpdateClusterRequest(version=cluster.meta.version, spec=spec, request_id=new_id())
-            return self.connection.call(lambda stub: stub.UpdateCluster, request).cluster
+            response = self.connection.call(lambda stub: stub.UpdateCluster, request)
+            for warning in response.warnings:
+                on_warning(warning)
+            return response.cluster
 
         return resources.edit(self.cluster, change, write)
 

@@ -154,6 +154,12 @@ class Services(Collection[Service, ServiceSpec]):
         _pass_on(response.warnings, on_warning)
         return self._object(response)
 
+    def remove(self, name: str, *, on_warning: Callable[[str], None] | None = None) -> str:
+        """Remove a service with its tasks, and return its id. `on_warning` gets the managers' warnings."""
+        response: api.RemoveResponse = self._call("RemoveService", api.RemoveRequest(id=name, request_id=new_id()))
+        _pass_on(response.warnings, on_warning)
+        return response.id
+
     def of_stack(self, stack: str) -> Listing[Service]:
         """The services of a stack, including those that are being removed."""
         return self.list(make_filter(labels={STACK_LABEL: stack}))
@@ -523,7 +529,14 @@ class Stacks(_Resource):
         )
         return self._connection.call(lambda stub: stub.RollbackStack, request)
 
-    def remove(self, name: str, *, grace_s: int | None = None, keep: Iterable[str] = ()) -> Sequence[api.StackChange]:
+    def remove(
+        self,
+        name: str,
+        *,
+        grace_s: int | None = None,
+        keep: Iterable[str] = (),
+        on_warning: Callable[[str], None] | None = None,
+    ) -> Sequence[api.StackChange]:
         """Remove a stack and its objects, except the services named in `keep` and what they use; returns the changes.
 
         `grace_s` replaces the time that the containers have to stop.
@@ -531,7 +544,9 @@ class Stacks(_Resource):
         request = api.RemoveStackRequest(
             id=name, keep_services=keep, stop_grace_period=_duration(grace_s), request_id=new_id()
         )
-        return list(self._connection.call(lambda stub: stub.RemoveStack, request).changes)
+        response = self._connection.call(lambda stub: stub.RemoveStack, request)
+        _pass_on(response.warnings, on_warning)
+        return list(response.changes)
 
 
 class _Subjects(Collection[O, S]):

@@ -21,7 +21,11 @@ shop = test_scheduled_backups.shop
 def alerts(shop, days=0):
     moment = Moment(shop.core.snapshot, now_ns=time.time_ns() + days * 86400 * 10**9)
     found = conditions(next_picture(Picture(), moment)).values()
-    return {alert.kind: (alert.subject_kind, alert.subject) for alert in found if alert.kind.startswith("backup")}
+    return {
+        alert.kind: (alert.subject_kind, alert.subject)
+        for alert in found
+        if alert.kind.startswith(("backup", "restore"))
+    }
 
 
 def check(shop):
@@ -41,8 +45,8 @@ def test_a_failure_is_shown_until_a_backup_succeeds(shop, swarm):
     listed = swarm("volume", "ls").out
     assert "LAST BACKUP" in listed and "never" not in listed
     assert check(shop).result == Check.RESULT_OK
-    taken, size, failures, _ = (family.samples[0].value for family in _backup_metrics(shop.core.snapshot))
-    assert (taken > 0, size, failures) == (True, 5, 0)
+    taken, size, failures, is_ok, _ = (family.samples[0].value for family in _backup_metrics(shop.core.snapshot))
+    assert (taken > 0, size, failures, is_ok) == (True, 5, 0, 1)
     assert [event.action for event in events_of_series(failed, shop.series)] == ["backup"]
     (event,) = events_of_series(shop.series, failed)
     assert event.action == "backup-fail" and "The target is full" in event.reason

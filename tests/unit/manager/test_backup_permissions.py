@@ -1,8 +1,9 @@
 """Backups stay within their namespace, and their commands within its policy."""
 
 import pytest
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.backups_pb2 import ListBackupsRequest, RunBackupsRequest
+from swarm_api.backups_pb2 import AcceptBackupRequest, ListBackupsRequest, RunBackupsRequest
 from swarm_api.kinds import name_of
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 from swarm_manager.control.backups import BackupsRpcs
@@ -42,6 +43,23 @@ async def test_users_list_and_start_only_their_own_backups(store):
         await run("vera", "shop_volume")
     listed = await rpcs.ListBackups(ListBackupsRequest())
     assert [name_of(status.series) for status in listed.backups] == ["shop_volume"]
+
+
+async def test_only_who_may_update_a_volume_accepts_its_backup(store):
+    for name in ("shop_volume", "blog_volume"):
+        spec = {"annotations": {"name": name}, "owner": name}
+        store.put(BackupSeries(id=name, spec=spec, records=[{"snapshot_id": "a", "doubts": ["It is empty."]}]))
+
+    async def accept(user, volume):
+        set_caller(Caller(USER, user))
+        await BackupsRpcs(store).AcceptBackup(AcceptBackupRequest(volume=volume))
+
+    with pytest.raises(NotFoundError):
+        await accept("bob", "blog_volume")
+    with pytest.raises(DeniedError):
+        await accept("vera", "shop_volume")
+    await accept("bob", "shop_volume")
+    assert [key for key, series in store.snapshot.backup_series.items() if series.records[0].doubts] == ["blog_volume"]
 
 
 async def test_a_deployer_gets_no_command_into_a_privileged_container(store):

@@ -2,6 +2,7 @@
 
 import click
 
+from swarm_cli.commands.backups.accept import accept
 from swarm_cli.commands.backups.cancel import cancel
 from swarm_cli.commands.backups.restore import restore, verify
 from swarm_cli.commands.backups.show import ls
@@ -13,6 +14,7 @@ def backups() -> None:
     """Manage the backups of volumes and data folders."""
 
 
+backups.add_command(accept)
 backups.add_command(cancel)
 backups.add_command(default)
 backups.add_command(ls)

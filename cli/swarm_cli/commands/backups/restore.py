@@ -23,7 +23,8 @@ from swarm_cli.session import current
     "--from-node", "--from", metavar="NODE", help="Restore all data of a lost node; with VOLUME, that node's copy."
 )
 @click.option("--all", is_flag=True, help="Restore all data that are out of reach.")
-@click.option("--at", type=MOMENT, help="Use the latest backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
+@click.option("--at", type=MOMENT, help="Use the last good backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
+@click.option("--snapshot", "snapshot_id", metavar="ID", help="Use this backup of VOLUME, even if it is doubtful.")
 @click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")
 @click.option("--node", metavar="NODE", help="Node that gets the data (default: one that suits their services).")
 @click.option("--force", is_flag=True, help="Overwrite files on that node that the cluster does not know.")

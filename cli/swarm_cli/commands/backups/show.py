@@ -4,13 +4,15 @@ from functools import partial
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
-from swarm_api.backups_pb2 import ListBackupsResponse
+from swarm_api.backup_state_pb2 import BackupRecord
+from swarm_api.backups_pb2 import BackupStatus, ListBackupsResponse
 from swarm_api.kinds import name_of
+from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
+from swarm_cli.render.output import warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago, minute
 from swarm_cli.session import current
@@ -28,6 +30,9 @@ def ls(volumes: tuple[str, ...]) -> None:
     if unknown := set(volumes) - {name_of(status.series) for status in listed.backups}:
         raise CliError(f"There are no backups of {min(unknown)!r}; 'swarm-cli backups ls' lists all.")
     session.show(list(listed.backups), partial(_records if volumes else _summary, listed))
+    for status in listed.backups:
+        if status.remedy.cli and session.format == "table":
+            warn(f"{name_of(status.series)} ({status.verdict.state}): {status.remedy.cli}.")
 
 
 def _summary(listed: ListBackupsResponse) -> Table:
@@ -35,32 +40,36 @@ def _summary(listed: ListBackupsResponse) -> Table:
     table = Table([Column("VOLUME"), Column("NODE"), Column("LAST BACKUP"), *details, Column("STATE", may_wrap=True)])
     for status in listed.backups:
         series = status.series
-        latest = series.records[-1] if series.records else BackupRecord()
+        latest = status.last_good
         table.add(
             name_of(series),
             series.spec.node_name,
             ago(Timestamp(seconds=latest.taken_s)) or "never",
             str(len(series.records)),
-            size(latest.size_bytes) if series.records else "-",
+            size(latest.size_bytes) if latest.snapshot_id else "-",
             status.policy.target or listed.target_names.get(latest.target_id, "-"),
             minute(Timestamp(seconds=status.next_s)) or "-",
-            _state(series),
+            _state(status),
             of=status,
         )
     return table
 
 
-def _state(series: BackupSeries) -> str:
-    if series.restore.id and not series.restore.ended_s:
-        return "restoring"
-    if series.HasField("run"):
-        return "running" if series.run.attempts else "queued"
-    errors = {"failed": series.last.error, "test failed": series.test.error, "cannot prune": series.prune_error}
-    return next((f"{what}: {why}" for what, why in errors.items() if why), "ok" if series.records else "scheduled")
+def _state(status: BackupStatus) -> str:
+    verdict = status.verdict
+    return f"{verdict.state}: {verdict.reason}" if verdict.reason else verdict.state
+
+
+def _note(record: BackupRecord) -> str:
+    doubts = ["doubtful:", *record.doubts] if record.doubts else []
+    return " ".join([*doubts, *remarks_on(record)])
 
 
 def _records(listed: ListBackupsResponse) -> Table:
     details = [Column(title, rank=rank) for rank, title in enumerate(("KIND", "TARGET", "ADDED", "REPOSITORY"), 1)]
+    has_notes = any(_note(record) for status in listed.backups for record in status.series.records)
+    if has_notes:
+        details.append(Column("NOTE", may_wrap=True))
     table = Table([*map(Column, ("VOLUME", "NODE", "TAKEN", "SNAPSHOT", "SIZE")), *details])
     for status in listed.backups:
         for record in status.series.records:
@@ -74,6 +83,7 @@ def _records(listed: ListBackupsResponse) -> Table:
                 listed.target_names.get(record.target_id, "-"),
                 size(record.added_bytes),
                 status.series.spec.repository,
+                *([_note(record)] if has_notes else []),
                 of=record,
             )
     return table

@@ -1,15 +1,18 @@
 """`swarm-cli backups run` and `default`: backups now, and on the cluster's schedule."""
 
+from shlex import quote
+
 import click
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.spec.backups import DEFAULT_POLICY
 from swarm_api.specs_pb2 import BackupRetention, ClusterSpec
 from swarm_api.syntax.retention import parse_retention, retention_text
+from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
 from swarm_cli.errors import CliError
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
 
@@ -35,8 +38,19 @@ def run(volumes: tuple[str, ...], target: str, detach: bool) -> None:
         if series.records and not series.last.error:
             record = series.records[-1]
             echo(f"Backed up {_place(series)}: {size(record.size_bytes)}, snapshot {record.snapshot_id}.")
+            _warn_of(series, record)
     if failed := [series for series in ended.values() if series.last.error]:
         raise CliError("\n".join(f"The backup of {_place(series)} failed. {series.last.error}" for series in failed))
+
+
+def _warn_of(series: BackupSeries, record: BackupRecord) -> None:
+    for remark in remarks_on(record):
+        warn(f"{_place(series)}: {remark}")
+    if record.doubts:
+        warn(
+            f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} Restores skip it; if the data "
+            f"are right, run 'swarm-cli backups accept {quote(name_of(series))}'."
+        )
 
 
 def _place(series: BackupSeries) -> str:
@@ -68,7 +82,7 @@ def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> Non
             spec.ClearField("backup")
 
     if given or keep or off:
-        client.edit_cluster(change)
+        client.edit_cluster(change, on_warning=warn)
     spec = client.cluster().spec
     if not spec.HasField("backup"):
         echo("Only data with x-backup are backed up; 'swarm-cli backups default --target NAME' covers the rest.")

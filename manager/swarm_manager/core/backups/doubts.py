@@ -7,14 +7,17 @@ Theory of operation
     Doubts are judged once, and stored in the record. A record without any is good.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
 from swarm_api.kinds import name_of
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.text.sizes import size
+from swarm_api.types_pb2 import PATH_KIND_SHARED
 
 from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 _COLLAPSED_SHARE = 0.5
@@ -22,7 +25,8 @@ _COLLAPSED_SHARE = 0.5
 
 def mark_of(copy: Copy) -> CopyMark:
     """Return what tells this copy from a later one under the same name."""
-    return CopyMark(id="" if copy.id == NO_IDENTITY else copy.id, created_ns=ns(copy.created_at))
+    has_own_id = copy.id != NO_IDENTITY and copy.path_kind != PATH_KIND_SHARED  # each node may see another there
+    return CopyMark(id=copy.id if has_own_id else "", created_ns=ns(copy.created_at))
 
 
 def has_other_data(series: BackupSeries, found: CopyMark) -> bool:
@@ -38,7 +42,18 @@ def has_other_data(series: BackupSeries, found: CopyMark) -> bool:
     return known.created_ns != found.created_ns
 
 
-def doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
+def note_doubts(group: Sequence[BackupSeries], records: Mapping[str, BackupRecord]) -> None:
+    """Add doubts to the new records of one moment, by the ids of their series. They are good only together."""
+    for series in group:
+        if records[series.id].HasField("copy"):
+            records[series.id].doubts.extend(list(_doubts_about(series, records[series.id])))
+    doubtful = [name_of(series) for series in group if records[series.id].doubts]
+    for record in records.values():
+        if doubtful and not record.doubts:
+            record.doubts.append(f"It was taken together with a doubtful backup of {doubtful[0]}.")
+
+
+def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     """Yield a sentence for each way in which the backup of the series' run differs from what is expected."""
     if has_other_data(series, record.copy):
         yield "It is of other data than the last good backup: they were deleted or given up, and made anew."
@@ -49,6 +64,17 @@ def doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
         yield f"Its size fell from {size(expected_bytes)} to {size(record.size_bytes)}."
     elif record.is_dump and not record.size_bytes:
         yield "The dump is empty."
+
+
+def restore_warnings(series: BackupSeries, chosen: BackupRecord, at_s: int) -> Iterator[str]:
+    """Warn if a restore takes a doubtful backup, or passes over a newer one."""
+    newer = series.records[list(series.records).index(chosen) + 1 :]
+    skipped = [record for record in newer if not at_s or record.taken_s <= at_s]
+    if chosen.doubts:
+        yield f"This backup of {name_of(series)} is doubtful. {' '.join(chosen.doubts)}"
+    elif skipped and skipped[-1].doubts:
+        subject = f"The newer snapshot {skipped[-1].snapshot_id} of {name_of(series)}"
+        yield f"{subject} is doubtful, and is restored only if you name it. {' '.join(skipped[-1].doubts)}"
 
 
 def open_doubt(series: BackupSeries) -> BackupRecord | None:
@@ -65,6 +91,16 @@ def accept(series: BackupSeries, snapshot_id: str) -> None:
         series.baseline.copy.CopyFrom(record.copy)
         series.baseline.snapshot_id = snapshot_id
     record.ClearField("copy")
+
+
+def with_accepted(view: View, series: BackupSeries, record: BackupRecord) -> Iterator[BackupSeries]:
+    """Yield the series that change when this backup is accepted, with the others of its moment."""
+    for other in view.backup_series.values() if record.moment_id else [series]:
+        for candidate in other.records:
+            if candidate == record or candidate.moment_id == record.moment_id != "":
+                changed = copy_of(other)
+                accept(changed, candidate.snapshot_id)
+                yield changed
 
 
 def follow_copy(series: BackupSeries, copy: Copy) -> None:

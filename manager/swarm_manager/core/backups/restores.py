@@ -36,21 +36,39 @@ from swarm_manager.core.state.snapshot import View
 STOP_REASON = Work.RESTORE
 
 
-def record_at(view: View, series: BackupSeries, at_s: int = 0) -> BackupRecord:
-    """Return the latest backup up to a time, or of all; else raise RestoreError."""
+def record_at(view: View, series: BackupSeries, at_s: int = 0, snapshot_id: str = "") -> BackupRecord:
+    """Return the named backup, or else the latest good one up to a time, or of all; else raise RestoreError."""
     records = [record for record in series.records if record.target_id in view.backup_targets]
     if not records:
         raise RestoreError(f"No target of this cluster has a complete backup of {name_of(series)}.")
-    if early := [record for record in records if not at_s or record.taken_s <= at_s]:
+    if snapshot_id:
+        return _named_record(view, series, records, snapshot_id)
+    in_time = [record for record in records if not at_s or record.taken_s <= at_s]
+    if in_time and all(record.doubts for record in in_time):
+        command = f"swarm-cli backups restore {quote(name_of(series))} --snapshot {in_time[-1].snapshot_id}"
+        subject = f"{name_of(series)} has only doubtful backups{' up to that time' if at_s else ''}"
+        raise RestoreError(f"{subject}; to use the latest anyway, run '{command}'.")
+    if early := [record for record in in_time if not record.doubts]:
         return early[-1]
     oldest = datetime.fromtimestamp(records[0].taken_s, UTC)
     raise RestoreError(f"The oldest backup of {name_of(series)} is of {oldest:%Y-%m-%dT%H:%M:%SZ}; give a later time.")
 
 
+def _named_record(view: View, series: BackupSeries, records: list[BackupRecord], snapshot_id: str) -> BackupRecord:
+    """Return the record of a snapshot, or the one that was taken together with it."""
+    everything = (record for other in view.backup_series.values() for record in other.records)
+    moments = {record.moment_id for record in everything if record.snapshot_id == snapshot_id} - {""}
+    for record in records:
+        if record.snapshot_id == snapshot_id or record.moment_id in moments:
+            return record
+    listing = f"swarm-cli backups ls {quote(name_of(series))}"
+    raise RestoreError(f"{name_of(series)} has no snapshot {snapshot_id[:64]!r}; '{listing}' lists them.")
+
+
 def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> BackupSeries:
     """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
     series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
-    record, was_lost = record_at(view, series, at_s), bool(copy.node_id) and is_away(view, copy)
+    record, was_lost = record_at(view, series, at_s, asked.snapshot_id), bool(copy.node_id) and is_away(view, copy)
     if why := why_held(view, covered.volume, [asked.node_id]):
         raise RestoreError(why)
     if copy.node_id not in ("", asked.node_id) and not was_lost:
@@ -143,7 +161,7 @@ def end(restore: BackupRestore, now_s: int, why: str = "") -> None:
 def lacks_dump(series: BackupSeries) -> bool:
     """Say whether a load failed since the latest backup, so that the service may have a part of its data or none."""
     restore = series.restore
-    is_latest = all(record.taken_s < restore.ended_s for record in series.records[-1:])
+    is_latest = all(record.taken_s < restore.ended_s for record in series.records if not record.doubts)
     return restore.loads and restore.is_written and restore.phase == BackupRestore.PHASE_FAILED and is_latest
 
 

@@ -7,12 +7,14 @@ from swarm_api.backup_state_pb2 import BackupOutcome, BackupRecord, BackupRun, B
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import is_folder
 
+from swarm_manager.core.backups.doubts import accept, follow_copy
 from swarm_manager.core.backups.policies import Covered, is_restoring
-from swarm_manager.core.backups.timing import kept_ids
+from swarm_manager.core.backups.retention import staying_ids
 from swarm_manager.core.schedule.copies import BLOCKED, place_of
 from swarm_manager.core.schedule.volume_work import Work, why_held
 from swarm_manager.core.schedule.volumes import local_data
@@ -36,6 +38,8 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
         spec.node_id, spec.node_name = copy.node_id, place_of(view, copy)
     spec.users[:] = copy.users
     spec.anonymous_target = volume.anonymous.target
+    if cluster_version(view.cluster) >= Release(0, 4) and copy.node_id:
+        follow_copy(series, copy)
     return series
 
 
@@ -64,10 +68,13 @@ def begin(series: BackupSeries, policy: BackupPolicy, service: str, run_id: str,
     series.run.CopyFrom(BackupRun(id=run_id, asked_s=now_s, policy=policy, service=service))
 
 
-def succeed(series: BackupSeries, record: BackupRecord, zones: Zones) -> None:
+def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s: int = 0) -> None:
     """Record a complete backup, and let those on its target expire that the policy no longer keeps."""
     records = [*map(copy_of, series.records), record]
-    kept = kept_ids([other for other in records if other.target_id == record.target_id], series.run.policy, zones)
+    on_target = [other for other in records if other.target_id == record.target_id]
+    kept = staying_ids(on_target, series.run.policy, min_age_s, zones)
+    if series.check.error:  # the newer backups may be the damaged ones
+        kept.update(other.snapshot_id for other in on_target[:MAX_KEPT])
     if series.test.id:
         kept.add(series.test.snapshot_id)
     if is_restoring(series):
@@ -76,6 +83,10 @@ def succeed(series: BackupSeries, record: BackupRecord, zones: Zones) -> None:
     for other in records:
         stays = other.snapshot_id in kept or other.target_id != record.target_id
         (series.records if stays else series.expired).append(other)
+    for other in series.records[:-1]:
+        other.ClearField("warnings")
+    if not record.doubts:
+        accept(series, record.snapshot_id)
     del series.expired[:-MAX_KEPT]  # a target that allows no deletion must not make the state grow
     series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=record.ended_s))
     series.ClearField("run")

@@ -16,9 +16,9 @@ from swarm_manager.core.backups.restore_places import (
     left_files,
     mounted_together,
 )
-from swarm_manager.core.backups.restores import begin, end, record_at
+from swarm_manager.core.backups.restores import begin, end
 from swarm_manager.core.backups.timing import next_time_s
-from swarm_manager.core.schedule.copy_backups import has_backup
+from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones, ns
@@ -94,7 +94,8 @@ def end_test(series: BackupSeries, now_s: int, why: str = "") -> None:
 
 
 def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:
-    """Return the series with a test of its latest backup."""
+    """Return the series with a test of its last good backup, or of its latest if none is good."""
     changed = copy_of(series)
-    changed.test.id, changed.test.snapshot_id = test_id, record_at(view, series).snapshot_id
+    changed.test.id = test_id
+    changed.test.snapshot_id = (last_good(view, series) or series.records[-1]).snapshot_id
     return changed

@@ -19,7 +19,8 @@ def _outcomes(old: BackupSeries, new: BackupSeries) -> Iterator[tuple[str, str]]
         if new.last.error:
             yield "backup-fail", new.last.error
         elif new.records:
-            yield "backup", f"snapshot {new.records[-1].snapshot_id}"
+            latest = new.records[-1]
+            yield "backup", f"{'doubtful ' if latest.doubts else ''}snapshot {latest.snapshot_id}"
     restore, test = new.restore, new.test
     if restore.id and (restore.id, restore.ended_s) != (old.restore.id, old.restore.ended_s):
         if restore.phase == restore.PHASE_FAILED:

@@ -1,45 +1,64 @@
 """What is wrong with backups: problems for the overview, and the data without a backup for `doctor`."""
 
-import shlex
 from collections.abc import Iterable, Iterator
 
-from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.doctor_pb2 import Check
 from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
-from swarm_api.overview_pb2 import SEVERITY_ERROR, Problem
+from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, paths_without_target
-from swarm_manager.core.backups.timing import overdue_s
+from swarm_manager.core.backups.verdict import (
+    ADD_TARGET,
+    CHECK_AGAIN,
+    CHECK_FAILED,
+    DOUBTFUL,
+    NO_TARGET,
+    RESTORE_FAILED,
+    Fault,
+    verdict_of,
+)
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import Zones
+from swarm_manager.core.state.times import Zones, only_utc
 
 _MAX_NAMED = 20
 
 
 def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
-    """Yield the problems of scheduled backups. Those of other data would never end."""
+    """Yield the problems of targets, and those among the faults of each series."""
     for target in view.backup_targets.values():
         if target.state.error:
             name = name_of(target)
             title = f"The backup of the cluster's state to {name} failed"
             problem = _problem("backup_failed", title, sentence(target.state.error), f"backup-target sync {name}")
             yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id)
+        if target.check.error:
+            title = f"The cluster's state in {name_of(target)} failed its check"
+            fault = Fault("check failed", target.check.error, CHECK_AGAIN, kind=CHECK_FAILED, title=title)
+            yield found(_of_fault(fault), Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
+    without_target = set()
     for service in view.services.values():
         if not service.pending_delete and (paths := paths_without_target(view, service.spec)):
+            without_target.add(name_of(service))
             yield found(_without_target(name_of(service), paths), Scope(VOLUME.noun, name_of(service)), service.id)
-    for covered in covered_copies(view) if view.backup_series else ():
-        if (series := covered.series) and covered.policy:
-            for problem in _of_series(series, is_overdue=wall_s >= overdue_s(series, covered.policy, zones)):
-                yield found(problem, Scope(VOLUME.noun, series.spec.owner), series.id)
+    copies = covered_copies(view) if view.backup_series else []
+    by_series = {covered.series.id: covered for covered in copies if covered.series}
+    for series in view.backup_series.values():
+        covered = by_series.get(series.id)
+        for fault in verdict_of(view, series, covered, wall_s, zones).faults:
+            is_repeated = fault.state == NO_TARGET and covered and covered.service in without_target
+            if _is_problem(fault, covered) and not is_repeated:
+                yield found(_of_fault(fault), Scope(VOLUME.noun, series.spec.owner), series.id)
 
 
-def backup_check(view: View, copies: Iterable[Covered]) -> Check:
-    """Name those of a node's copies that lack a backup or a schedule, unless their file says that they need none."""
-    unscheduled, waiting = [], []
+def backup_check(view: View, copies: Iterable[Covered], wall_s: int = 0, zones: Zones = only_utc) -> Check:
+    """Name those of a node's copies whose backups are not ok, unless their file says that they need none."""
+    unscheduled, waiting, faulty = [], [], []
     for covered in copies:
+        verdict = verdict_of(view, covered.series, covered, wall_s, zones) if covered.series else None
+        if verdict and verdict.faults and verdict.faults[0].severity >= SEVERITY_WARNING and not covered.opted_out:
+            faulty.append(f"{name_of(covered.volume)} ({verdict.faults[0].state})")
         has_backup = bool(covered.series and covered.series.records)
         # No schedule covers a volume that no service mounts.
         if (covered.policy or not covered.service) and not has_backup:
@@ -47,6 +66,8 @@ def backup_check(view: View, copies: Iterable[Covered]) -> Check:
         elif not covered.policy and not covered.opted_out and covered.service:
             unscheduled.append(name_of(covered.volume))
     findings = []
+    if faulty:
+        findings.append(f"The backups of {_listed(faulty)} need attention; 'swarm-cli backups ls' says why.")
     if unscheduled:
         first = "Set" if view.backup_targets else "Add a target with 'swarm-cli backup-target add', then set"
         findings.append(f"No backups are scheduled for {_listed(unscheduled)}.")
@@ -61,19 +82,18 @@ def backup_check(view: View, copies: Iterable[Covered]) -> Check:
     )
 
 
-def _of_series(series: BackupSeries, *, is_overdue: bool) -> Iterator[Problem]:
-    what, argument = f"{name_of(series)} on {series.spec.node_name}", shlex.quote(name_of(series))
-    latest = "There is no good backup."
-    if series.records:
-        latest = f"The last good backup is from {Timestamp(seconds=series.records[-1].taken_s).ToJsonString()}."
-    if series.last.error:
-        reason = f"{sentence(series.last.error)} {latest}"
-        yield _problem("backup_failed", f"The backup of {what} failed", reason, f"backups run {argument}")
-    if is_overdue:
-        yield _problem("backup_overdue", f"The backup of {what} is overdue", latest, f"backups run {argument}")
-    if series.test.error:
-        title = f"The test restore of {what} failed"
-        yield _problem("backup_test_failed", title, sentence(series.test.error), f"backups test {argument}")
+def _is_problem(fault: Fault, covered: Covered | None) -> bool:
+    """Leave out what only a later backup would end, if none is to come."""
+    if covered is None:
+        return fault.kind == CHECK_FAILED
+    if covered.policy is None:
+        return fault.kind in (CHECK_FAILED, DOUBTFUL, RESTORE_FAILED)
+    return bool(fault.kind)
+
+
+def _of_fault(fault: Fault) -> Problem:
+    reason = sentence(fault.reason)
+    return Problem(kind=fault.kind, severity=fault.severity, title=fault.title, reason=reason, remedy=fault.remedy)
 
 
 def _without_target(service: str, paths: list[str]) -> Problem:
@@ -82,9 +102,7 @@ def _without_target(service: str, paths: list[str]) -> Problem:
         severity=SEVERITY_ERROR,
         title=f"No backup of {_listed(paths)} in {service} is made",
         reason="The cluster has no target for it.",
-        remedy=Remedy(
-            action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backup-target add'"
-        ),
+        remedy=ADD_TARGET,
     )
 
 

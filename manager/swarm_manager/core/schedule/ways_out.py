@@ -10,7 +10,7 @@ from swarm_api.spec.constraints import parse_constraints
 from swarm_api.states import has_left, has_options, is_folder, is_moving
 
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
-from swarm_manager.core.schedule.copy_backups import has_backup, series_of_copies
+from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
@@ -61,7 +61,10 @@ def restore_recorded(view: View, volume: Volume, copy: Copy) -> str:
     others = {series.spec.node_name for series in named if series.spec.node_id != own.spec.node_id}
     node = own.spec.node_id if own.spec.node_name in others else own.spec.node_name
     selector = f"--from-node {node} " if others else ""
-    return f"restore its latest backup with 'swarm-cli backups restore {selector}{quote(name_of(volume))}'"
+    if last_good(view, own) is None:
+        return f"choose one of its doubtful backups from 'swarm-cli backups ls {quote(name_of(volume))}'"
+    which = "last good" if own.records[-1].doubts else "latest"
+    return f"restore its {which} backup with 'swarm-cli backups restore {selector}{quote(name_of(volume))}'"
 
 
 def give_up_command(view: View, volume: Volume, copy: Copy) -> str:

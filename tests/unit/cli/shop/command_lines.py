@@ -218,6 +218,7 @@ REFUSED = {
     "volume rm shop_data": "shop_db",
     "volume move /srv/shop/receipts n3": "folder",
     "volume cancel shop_data": "not being moved",
+    "backups accept shop_data": "nothing to accept",
     "backups cancel shop_data": "is under way",
     "volume restore shop_data data.backup": "shop_db",
     "backups restore shop_data": "--yes",

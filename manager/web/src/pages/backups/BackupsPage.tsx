@@ -1,6 +1,5 @@
-import { BackupRestore_Phase } from "@proto/backup_restore_state_pb";
 import type { BackupRecord, BackupSeries } from "@proto/backup_state_pb";
-import { Backups } from "@proto/backups_pb";
+import { type BackupStatus, Backups } from "@proto/backups_pb";
 import { ObjectKind } from "@proto/objects_pb";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
@@ -14,29 +13,36 @@ import {
   DialogButton,
   Empty,
   formatBytes,
+  Judged,
   Loaded,
   Page,
   Status,
   Table,
-  type Tone,
 } from "@/ui";
 
-type Row = BackupSeries & { nextS: bigint; targetNames: Record<string, string> };
+type Row = BackupSeries & { status: BackupStatus; targetNames: Record<string, string> };
 
-const { listBackups, runBackups } = Backups.method;
+const { acceptBackup, listBackups, runBackups } = Backups.method;
+const WATCHED = [
+  ObjectKind.BACKUP_SERIES,
+  ObjectKind.BACKUP_TARGET,
+  ObjectKind.VOLUME,
+  ObjectKind.SERVICE,
+  ObjectKind.CLUSTER,
+];
 
 const COLUMNS: Column<Row>[] = [
   { title: "Volume", value: nameOf },
   { title: "Node", value: ({ spec }) => spec?.nodeName ?? "" },
-  { title: "State", value: (row) => stateOf(row)[1], cell: (row) => <State row={row} /> },
-  secondsColumn("Last backup", ({ records }) => records.at(-1)?.takenS),
-  secondsColumn("Next", ({ nextS }) => nextS),
+  { title: "State", value: ({ status }) => status.verdict?.state ?? "", cell: (row) => <State row={row} /> },
+  secondsColumn("Last good backup", ({ status }) => status.lastGood?.takenS),
+  secondsColumn("Next", ({ status }) => status.nextS),
   secondsColumn("Tested", ({ test }) => test?.endedS),
   { title: "Actions", kind: "actions", cell: (row) => <Actions row={row} /> },
 ];
 
 export function BackupsPage() {
-  const reading = useQuery(listBackups, {}, [ObjectKind.BACKUP_SERIES, ObjectKind.SERVICE, ObjectKind.CLUSTER]);
+  const reading = useQuery(listBackups, {}, WATCHED);
   const empty = (
     <Empty title="No backups">
       Add a target with <code>swarm-cli backup-target add</code>, then give volumes an <code>x-backup</code>.
@@ -49,7 +55,7 @@ export function BackupsPage() {
           <Table
             filterable
             label="Backups"
-            rows={backups.flatMap(({ series, nextS }) => (series ? [{ ...series, nextS, targetNames }] : []))}
+            rows={backups.flatMap((status) => (status.series ? [{ ...status.series, status, targetNames }] : []))}
             rowKey={({ id }) => id}
             columns={COLUMNS}
             empty={empty}
@@ -60,24 +66,48 @@ export function BackupsPage() {
   );
 }
 
-function stateOf({ restore, run, last, test, pruneError, records, nextS }: Row): [Tone, string, string?] {
-  if (restore?.id && !restore.endedS) return ["busy", "restoring", restore.message];
-  if (run) return ["busy", run.attempts ? "running" : "queued"];
-  if (restore?.phase === BackupRestore_Phase.FAILED && restore.endedS >= (last?.endedS ?? 0))
-    return ["error", "restore failed", restore.message];
-  if (last?.error) return ["error", "failed", last.error];
-  if (test?.error) return ["error", "test failed", test.error];
-  if (pruneError) return ["warning", "cannot prune", pruneError];
-  if (!nextS) return ["neutral", "not scheduled"];
-  return records.length ? ["ok", "ok"] : ["neutral", "scheduled"];
-}
-
 function State({ row }: { row: Row }) {
-  const [tone, state, reason] = stateOf(row);
+  const { verdict, remedy } = row.status;
   return (
     <div>
-      <Status tone={tone}>{state}</Status>
-      {reason && <div class="muted">{reason}</div>}
+      <Judged judgement={verdict} />
+      {verdict?.reason && <div class="muted">{verdict.reason}</div>}
+      {remedy && <div class="muted">{remedy.action}</div>}
+    </div>
+  );
+}
+
+function AcceptButton({ row, record }: { row: Row; record?: BackupRecord }) {
+  if (!record?.doubts.length || !may(acceptBackup, row.spec?.owner)) return null;
+  const accept = () => call(acceptBackup, { volume: nameOf(row), snapshotId: record.snapshotId });
+  return (
+    <DialogButton small label="Accept">
+      {(close) => (
+        <ActionDialog
+          title={`Accept snapshot ${record.snapshotId} of ${nameOf(row)}`}
+          action="Accept backup"
+          danger
+          onClose={close}
+          onSubmit={accept}
+        >
+          <p>{record.doubts.join(" ")}</p>
+          <p>Accept it only if its data are right. Restores then use it, and older backups expire again.</p>
+        </ActionDialog>
+      )}
+    </DialogButton>
+  );
+}
+
+function Notes({ record }: { record: BackupRecord }) {
+  const { doubts, changedFiles, vanishedFiles, warnings } = record;
+  return (
+    <div>
+      {doubts.length > 0 && <Status tone="error">doubtful</Status>}
+      <div class="muted">
+        {[...doubts, ...warnings].join(" ")}
+        {changedFiles > 0 && ` ${counted(Number(changedFiles), "file")} changed.`}
+        {vanishedFiles > 0 && ` ${counted(Number(vanishedFiles), "file")} vanished.`}
+      </div>
     </div>
   );
 }
@@ -86,12 +116,13 @@ function Actions({ row }: { row: Row }) {
   const run = () => call(runBackups, { volumes: [nameOf(row)] });
   return (
     <>
+      {row.status.remedy?.rpc === acceptBackup.name && <AcceptButton row={row} record={row.records.at(-1)} />}
       {row.records.length > 0 && (
         <DialogButton small label={counted(row.records.length, "backup")}>
           {(close) => <Records row={row} onClose={close} />}
         </DialogButton>
       )}
-      {row.nextS > 0 && may(runBackups, row.spec?.owner) && (
+      {row.status.nextS > 0 && may(runBackups, row.spec?.owner) && (
         <DialogButton small label="Back up now">
           {(close) => (
             <ActionDialog title={`Back up ${nameOf(row)}`} action="Back up" onClose={close} onSubmit={run}>
@@ -113,6 +144,7 @@ function Records({ row, onClose }: { row: Row; onClose: () => void }) {
     { title: "Kind", value: ({ isDump }) => (isDump ? "dump" : "files") },
     { title: "Target", value: ({ targetId }) => row.targetNames[targetId] ?? "–" },
     { title: "Size", kind: "number", cell: ({ sizeBytes }) => formatBytes(Number(sizeBytes)) },
+    { title: "Notes", cell: (record) => <Notes record={record} /> },
   ];
   return (
     <Dialog wide title={`Backups of ${nameOf(row)}`} onClose={onClose}>
@@ -123,7 +155,7 @@ function Records({ row, onClose }: { row: Row; onClose: () => void }) {
         columns={columns}
       />
       <p class="muted">
-        Restore one with <code>swarm-cli backups restore</code>.
+        Restore one with <code>swarm-cli backups restore {nameOf(row)} --snapshot ID</code>.
       </p>
     </Dialog>
   );

@@ -13,6 +13,7 @@ import { ActionDialog, counted, DialogButton, Facts, TextField, toast } from "@/
 import { JobButtons } from "../jobs/JobButtons";
 import { RunButtons } from "./RunButtons";
 import { ScaleButton } from "./ScaleButton";
+import { useDataWarnings } from "./useDataWarnings";
 import { useServiceUpdate } from "./useServiceUpdate";
 
 interface Subject {
@@ -93,6 +94,7 @@ function ImageDialog({ row, service, onClose }: Subject & { onClose: () => void 
 function RemoveDialog({ row, service, onClose }: Subject & { onClose: () => void }) {
   const mounts = service.spec?.task?.container?.mounts ?? [];
   const volumes = mounts.filter((mount) => mount.type === Mount_Type.VOLUME && mount.source);
+  const warnings = useDataWarnings(service.id, { case: "remove", value: true });
   async function remove() {
     await call(Control.method.removeService, { id: service.id });
     toast(`The service ${row.name} is being removed.`);
@@ -113,6 +115,7 @@ function RemoveDialog({ row, service, onClose }: Subject & { onClose: () => void
           "Volumes that stay": volumes.map((mount) => mount.source).join(", "),
         }}
       />
+      {warnings.notices}
       {row.stack && <p class="muted">A deploy of the stack {row.stack} creates it again while it is in the file.</p>}
     </ActionDialog>
   );

@@ -1,0 +1,181 @@
+"""Whether the data of a series can be relied on to come back. Lists, problems, metrics and `doctor` only show this."""
+
+from collections.abc import Iterator
+from shlex import quote
+from typing import NamedTuple
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.overview_pb2 import (
+    SEVERITY_BUSY,
+    SEVERITY_ERROR,
+    SEVERITY_NONE,
+    SEVERITY_OK,
+    SEVERITY_WARNING,
+    Judgement,
+    Severity,
+)
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.text._backup_remarks import remarks_on
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.backups.cancelling import CANCELLED
+from swarm_manager.core.backups.doubts import has_other_data, mark_of, open_doubt
+from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
+from swarm_manager.core.backups.restores import lacks_dump
+from swarm_manager.core.backups.timing import overdue_s
+from swarm_manager.core.schedule.copy_backups import last_good
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import Zones
+
+RESTORE_FAILED = "restore_failed"
+DOUBTFUL = "backup_doubtful"
+NO_TARGET = "no target"
+CHECK_FAILED = "backup_check_failed"
+CHECK_AGAIN = Remedy(action="Have an admin check the target.", cli="an admin runs 'swarm-cli backup-target check'")
+ADD_TARGET = Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backup-target add'")
+
+
+class Fault(NamedTuple):
+    """One reason why a series is not `ok`."""
+
+    state: str
+    reason: str = ""
+    remedy: Remedy | None = None
+    severity: "Severity.ValueType" = SEVERITY_ERROR
+    kind: str = ""  # of its problem; empty: it is none, or the problem of a target
+    title: str = ""  # of its problem
+
+
+class Verdict(NamedTuple):
+    """What is known of a series. Work that is under way changes only the judgement."""
+
+    judgement: Judgement
+    faults: list[Fault]  # the most urgent first; empty: it is ok
+    last_good: BackupRecord | None
+
+    @property
+    def remedy(self) -> Remedy | None:
+        """What to do about the judgement."""
+        return self.faults[0].remedy if self.faults and self.judgement.severity != SEVERITY_BUSY else None
+
+
+def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s: int, zones: Zones) -> Verdict:
+    """Judge a series. `covered` is its copy, unless the data are gone."""
+    good = last_good(view, series)
+    policy = covered.policy if covered else None
+    is_rehearsal = view.cluster is not None and view.cluster.HasField("rehearsal")  # which takes no backups
+    faults = [
+        *_of_restore(series, good),
+        *_of_latest_run(series, good),
+        *_of_repository(series),
+        *_of_targets(view, series, policy, good),
+        *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
+    ]
+    return Verdict(_judgement(series, faults, good), faults, good)
+
+
+def _judgement(series: BackupSeries, faults: list[Fault], good: BackupRecord | None) -> Judgement:
+    if is_restoring(series):
+        return Judgement(severity=SEVERITY_BUSY, state="restoring", reason=series.restore.message)
+    if series.HasField("run"):
+        return Judgement(severity=SEVERITY_BUSY, state="running" if series.run.attempts else "queued")
+    if faults:
+        return Judgement(severity=faults[0].severity, state=faults[0].state, reason=faults[0].reason)
+    return Judgement(severity=SEVERITY_OK, state="ok", reason=" ".join(remarks_on(good)) if good else "")
+
+
+def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
+    restore, name = series.restore, quote(name_of(series))
+    is_latest = good is None or good.snapshot_id == restore.snapshot_id or good.taken_s < restore.ended_s
+    if restore.phase != restore.PHASE_FAILED or not is_latest:
+        return
+    if restore.message == CANCELLED and not lacks_dump(series):
+        return
+    reason = restore.message
+    if lacks_dump(series):
+        reason = f"The service may lack its data, and scheduled backups wait. {reason}"
+    remedy = Remedy(
+        action="Remove the cause and restore again, or take a backup if the data are right as they are.",
+        cli=f"'swarm-cli backups ls {name}' lists what can be restored",
+    )
+    yield Fault("restore failed", reason, remedy, kind=RESTORE_FAILED, title=f"The restore of {_place(series)} failed")
+
+
+def _of_latest_run(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
+    subject = f"The backup of {_place(series)}"
+    if series.last.error:
+        reason = f"{series.last.error.rstrip('.')}. {_age(good)}"
+        yield Fault("failed", reason, _again("run", series), kind="backup_failed", title=f"{subject} failed")
+    if record := open_doubt(series):
+        reason = " ".join([*record.doubts, _age(good)])
+        remedy = Remedy(
+            action="Look at the data. Accept the backup if they are right; else repair or restore them.",
+            cli=f"if the data are right, run 'swarm-cli backups accept {quote(name_of(series))}'",
+            rpc="AcceptBackup",
+            target=name_of(series),
+        )
+        yield Fault("doubtful", reason, remedy, kind=DOUBTFUL, title=f"{subject} is doubtful")
+
+
+def _of_repository(series: BackupSeries) -> Iterator[Fault]:
+    place = _place(series)
+    if series.check.error:
+        title = f"The repository of {place} failed its check"
+        yield Fault("check failed", series.check.error, CHECK_AGAIN, kind=CHECK_FAILED, title=title)
+    if series.test.error:
+        title = f"The test restore of {place} failed"
+        yield Fault("test failed", series.test.error, _again("test", series), kind="backup_test_failed", title=title)
+    if series.prune_error:
+        title = f"Expired backups of {place} cannot be deleted"
+        remedy = _again("run", series)
+        yield Fault("cannot prune", series.prune_error, remedy, SEVERITY_WARNING, "backup_prune_failed", title)
+
+
+def _of_targets(
+    view: View, series: BackupSeries, policy: BackupPolicy | None, good: BackupRecord | None
+) -> Iterator[Fault]:
+    """Judge the targets of the next backup and of the last good one. Only admins may read a target's error."""
+    planned = target_of(view, policy) if policy else None
+    if policy and planned is None:
+        title = f"No backup of {_place(series)} is made"
+        yield Fault(NO_TARGET, "The cluster has no target for it.", ADD_TARGET, kind="backup_failed", title=title)
+    used = view.backup_targets[good.target_id] if good else None
+    failing = (target for target in (planned, used) if target and (target.state.error or target.check.error))
+    for name in sorted(set(map(name_of, failing))):
+        remedy = Remedy(action="Have an admin check it.", cli="an admin sees why with 'swarm-cli backup-target ls'")
+        yield Fault("target failing", f"The target {name} is out of reach or damaged.", remedy)
+
+
+def _of_schedule(
+    series: BackupSeries, covered: Covered | None, good: BackupRecord | None, now_s: int, zones: Zones
+) -> Iterator[Fault]:
+    if covered is None or covered.policy is None:
+        yield Fault("not scheduled", severity=SEVERITY_NONE)
+    elif now_s >= overdue_s(series, covered.policy, zones):
+        title = f"The backup of {_place(series)} is overdue"
+        yield Fault("overdue", _age(good), _again("run", series), kind="backup_overdue", title=title)
+    elif good is None:
+        yield Fault("scheduled", severity=SEVERITY_NONE)
+    elif has_other_data(series, mark_of(covered.copy)):
+        remedy = Remedy(
+            action="Restore the old data, or take a backup of the new ones and accept it.",
+            cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",
+        )
+        yield Fault("other data", "The data were made anew after the last good backup.", remedy, SEVERITY_WARNING)
+
+
+def _place(series: BackupSeries) -> str:
+    return f"{name_of(series)} on {series.spec.node_name}"
+
+
+def _age(good: BackupRecord | None) -> str:
+    if good is None:
+        return "There is no good backup."
+    return f"The last good backup is from {Timestamp(seconds=good.taken_s).ToJsonString()}."
+
+
+def _again(command: str, series: BackupSeries) -> Remedy:
+    cli = f"run 'swarm-cli backups {command} {quote(name_of(series))}'"
+    return Remedy(action="Remove the cause, and try again.", cli=cli)

@@ -1,0 +1,70 @@
+"""Neither doubtful backups nor a flood of good ones push out what is protected."""
+
+import pytest
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
+from swarm_api.spec.backups import MAX_KEPT
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_manager.core.backups.doubts import has_other_data, note_doubts, with_accepted
+from swarm_manager.core.backups.retention import staying_ids
+from swarm_manager.core.state.times import only_utc
+
+from tests.unit.core.simulated import SimulatedCluster
+
+DAY_S = 86400
+
+
+def after(records, times_s, min_age_s=0, doubts=()):
+    for taken_s in times_s:
+        records = [*records, BackupRecord(snapshot_id=str(taken_s), taken_s=taken_s, doubts=doubts)]
+        kept = staying_ids(records, BackupPolicy(keep={"last": 1}), min_age_s, only_utc)
+        records = [record for record in records if record.snapshot_id in kept]
+    return records
+
+
+def test_a_flood_pushes_out_no_young_backup_and_stays_bounded():
+    early = after([], range(0, DAY_S, 3600), 7 * DAY_S)
+    flooded = after(early, range(DAY_S, 2 * DAY_S, 60), 7 * DAY_S)
+    assert (len(early), flooded[:24]) == (24, early)
+    assert len(flooded) < MAX_KEPT
+    assert {record.taken_s // 3600 for record in flooded} == set(range(48))
+    assert len(after(flooded, [10 * DAY_S], 7 * DAY_S)) == 1
+
+
+def test_doubtful_backups_expire_only_each_other():
+    good = after([], [1, 2], DAY_S)
+    records = after(good, range(DAY_S, 200 * DAY_S, DAY_S), DAY_S, ["It is empty."])
+    assert (records[:2], len(records)) == (good, 12)
+    assert len(after(records, [201 * DAY_S])) == 11
+    assert len(after(records, [240 * DAY_S])) == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "identity", "created_ns", "is_other"),
+    [
+        pytest.param("data", "b", 1, False, id="moved"),
+        pytest.param("data", "b", 2, True, id="given up"),
+        pytest.param("/data", "a", 2, False, id="folder recorded again"),
+        pytest.param("/data", "b", 1, True, id="folder replaced"),
+        pytest.param("/data", "", 1, False, id="folder restored"),
+    ],
+)
+def test_other_data_are_told_from_the_same_in_another_place(name, identity, created_ns, is_other):
+    baseline = {"copy": {"id": "a", "created_ns": 1}}
+    series = BackupSeries(spec={"annotations": {"name": name}}, records=[{}], baseline=baseline)
+    assert has_other_data(series, CopyMark(id=identity, created_ns=created_ns)) == is_other
+
+
+def test_the_backups_of_one_moment_are_doubted_and_accepted_together():
+    sizes = {"data": 900, "logs": 9}
+    group = [
+        BackupSeries(id=name, spec={"annotations": {"name": name}}, records=[{"size_bytes": 900}]) for name in sizes
+    ]
+    records = {name: BackupRecord(snapshot_id=name, size_bytes=sizes[name], moment_id="m", copy={}) for name in sizes}
+    note_doubts(group, records)
+    assert "doubtful backup of logs" in records["data"].doubts[0]
+    cluster = SimulatedCluster()
+    for series in group:
+        series.records.append(records[series.id])
+        cluster.put(series)
+    accepted = with_accepted(cluster.snapshot, group[0], records["data"])
+    assert [list(series.records[-1].doubts) for series in accepted] == [[], []]
