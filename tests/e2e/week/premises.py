@@ -13,6 +13,7 @@ from tests.e2e.installing import load_example_base
 DEADLINE_S = 180
 RECEIPTS = "/var/lib/shop/receipts"  # the hosts share /srv
 _STAND_INS = {"postgres:15": "shop-db:local", "nginx:1.27": "rnn-front:1"}
+PUBLIC_IMAGES = tuple(_STAND_INS.values())
 _IMAGES = (*SHOP_IMAGES, "rnn-front:1")
 
 
@@ -33,14 +34,14 @@ class Container:
 class Premises:
     """New managers with stand-ins for the shop's public images, a folder as backup target, and a host outside."""
 
-    def __init__(self, testbed: Testbed, folder: Path, nodes: int = 3) -> None:
+    def __init__(self, testbed: Testbed, folder: Path, nodes: int = 3, managers: int = 3) -> None:
         self.testbed = testbed
         self.folder = folder
         self.target = folder / "target"
         self.passphrase = folder / "passphrase"
         *self.hosts, self.outside = testbed.renew(nodes + 1, _IMAGES)
         self._name_stand_ins(self.hosts)
-        self.swarm = Swarm(self.hosts)
+        self.swarm = Swarm(self.hosts, managers)
         self.swarm.form()
         self.swarm.cli("cluster", "update", "--node-down-after", "15s")  # a busy machine is no lost one
         self.target.mkdir()
