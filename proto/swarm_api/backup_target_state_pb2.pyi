@@ -35,6 +35,7 @@ class BackupTarget(_message.Message):
     UNACCOUNTED_FIELD_NUMBER: _builtins.int
     READ_ONLY_FIELD_NUMBER: _builtins.int
     CHECK_FIELD_NUMBER: _builtins.int
+    PRUNING_HOST_FIELD_NUMBER: _builtins.int
     WANTED_CHECK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
@@ -42,6 +43,8 @@ class BackupTarget(_message.Message):
     """the cluster was restored, and has yet to look here for newer backups"""
     read_only: _builtins.bool
     """another cluster may still use it: this one is a rehearsal, or came from a copy"""
+    pruning_host: _builtins.str
+    """the machine that is deleting from that repository, and has locked it"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -87,11 +90,12 @@ class BackupTarget(_message.Message):
         unaccounted: _abc.Iterable[_builtins.str] | None = ...,
         read_only: _builtins.bool = ...,
         check: Global___RepositoryCheck | None = ...,
+        pruning_host: _builtins.str = ...,
         wanted_check: Global___WantedCheck | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "meta", b"meta", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "read_only", b"read_only", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "pruning_host", b"pruning_host", "read_only", b"read_only", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,10 +2,11 @@
 
 import asyncio
 import secrets
+import time
 from collections.abc import Awaitable, Callable
 
 from swarm_api import backup_targets_pb2 as api
-from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.backup_target_state_pb2 import BackupTarget, WantedCheck
 from swarm_api.defaults import MAX_BACKUP_TARGETS, MIN_PASSPHRASE_LENGTH
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, name_of, redacted
@@ -19,6 +20,7 @@ from swarm_manager.control.backup_repositories import prepare_target
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, target_of
 from swarm_manager.core.backups.retention import DEFAULT_MIN_AGE_S
+from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal, why_read_only
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
@@ -66,6 +68,8 @@ class BackupTargetRpcs(ServicerBase):
         def decide(view: View, changes: ChangeSetBuilder) -> api.UpdateBackupTargetResponse:
             target = _updated(view, request)
             target.state.wanted_index, target.state.error, target.state.failed_s = view.index + 1, "", 0
+            if target.read_only and not is_rehearsal(view):
+                target.state.error = why_read_only(target)
             changes.update(target)
             return api.UpdateBackupTargetResponse(target=redacted(target))
 
@@ -101,6 +105,8 @@ class BackupTargetRpcs(ServicerBase):
 def _checked(view: View, target: BackupTarget) -> BackupTarget:
     if (problem := name_error(name_of(target), "backup target")) is not None:
         raise BadRequestError(problem)
+    if is_rehearsal(view) and not target.read_only:
+        raise RefusedError(REHEARSAL)
     repository_in(target.spec, target.credentials, STATE_REPOSITORY)
     passphrase = target.credentials.passphrase
     # restic drops the spaces around a password, and the state's file would then need another one than its repository.
@@ -131,6 +137,14 @@ def _updated(view: View, request: api.UpdateBackupTargetRequest) -> BackupTarget
     target.spec.MergeFrom(request.spec)
     target.spec.annotations.name = name_of(stored)
     target.credentials.MergeFrom(request.credentials)
+    if request.spec.url and not is_rehearsal(view):
+        target.read_only = False
+    if target.read_only and not request.spec.url and (target == stored or request.check or request.repair):
+        raise RefusedError(REHEARSAL if is_rehearsal(view) else why_read_only(target))
+    if target.spec.url != stored.spec.url or request.repair:
+        target.state.repository_id = ""  # the next copy of the state notes the one that has passed the test
+    if request.check or request.repair:
+        target.wanted_check.CopyFrom(WantedCheck(index=view.index + 1, asked_s=int(time.time()), repair=request.repair))
     return _checked(view, target)
 
 
@@ -138,7 +152,7 @@ def _refuse_needed(view: View, target: BackupTarget) -> None:
     users = {
         name_of(series)
         for series in view.backup_series.values()
-        if any(record.target_id == target.id for record in series.records)
+        if any(record.target_id == target.id for record in (*series.records, *series.lost))
     }
     for covered in covered_copies(view):
         if covered.policy is not None and target_of(view, covered.policy) == target:
@@ -158,13 +172,15 @@ def _refuse_needed(view: View, target: BackupTarget) -> None:
 def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder) -> None:
     for series in view.backup_series.values():
         changed = copy_of(series)
-        for before, after in ((series.records, changed.records), (series.expired, changed.expired)):
+        for field in ("records", "expired", "lost"):
+            before, after = getattr(series, field), getattr(changed, field)
             del after[:]
             after.extend(record for record in before if record.target_id != target.id)
         is_written = series.HasField("run") and target_of(view, series.run.policy) == target
         if is_written or (changed != series and (is_restoring(series) or series.test.id)):
             raise RefusedError(f"A backup or restore of {name_of(series)} is under way; wait for its end.")
         if changed != series:
+            changed.ClearField("check")
             if not changed.expired:
                 changed.prune_error = ""
             changes.update(changed)

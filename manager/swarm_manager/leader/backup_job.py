@@ -2,8 +2,9 @@
 
 import asyncio
 import re
+import socket
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
@@ -17,6 +18,7 @@ from swarm_api.restic.errors import ResticError
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
 
+from swarm_manager.core.backups.checks import CheckPlan, Inspection
 from swarm_manager.core.backups.doubts import note_doubts
 from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments
 from swarm_manager.core.backups.policies import target_of
@@ -49,8 +51,27 @@ class Repositories(Protocol):
     async def ensure_repository(self, target: BackupTarget, path: str, /) -> None:
         """Make the repository unless it exists."""
 
+    async def require_repository(self, target: BackupTarget, path: str, /) -> None:
+        """Fail unless the repository exists."""
+
+    async def has_snapshot(self, target: BackupTarget, path: str, snapshot_id: str, /) -> bool:
+        """Say whether this manager sees a snapshot."""
+
+    async def check_repository(self, target: BackupTarget, path: str, plan: CheckPlan, /) -> Inspection:
+        """Find what is missing or damaged."""
+
+    async def remove_locks_of(self, target: BackupTarget, path: str, hostname: str, /) -> None:
+        """Remove the lock of a former leader."""
+
     async def forget_snapshots(self, target: BackupTarget, path: str, snapshot_ids: list[str], /) -> None:
         """Delete snapshots, and free their space."""
+
+
+async def unlock_after_former_leader(repositories: Repositories, target: BackupTarget, series: BackupSeries) -> None:
+    """Remove the lock of a leader that ended while it deleted backups. One of this machine is stale to restic."""
+    if series.pruning_host not in ("", socket.gethostname()):
+        with suppress(ResticError):  # the work that follows meets the same cause, and reports it
+            await repositories.remove_locks_of(target, series.spec.repository, series.pruning_host)
 
 
 @dataclass(eq=False)
@@ -99,13 +120,29 @@ class BackupJob:
                 stored = await anext(snapshots, StoredSnapshot())
                 self._records[series.id] = self._record(series, target, request, stored, taken_s)
                 self._records[series.id].MergeFrom(sources[series.id])
+        self.stopped = set()
+        self.wake()
+        for series, target in zip(self.group, targets, strict=True):
+            await self._confirm(series, target)
+
+    async def _confirm(self, series: BackupSeries, target: BackupTarget) -> None:
+        """Refuse a snapshot that only its node sees."""
+        if not await self.repositories.has_snapshot(
+            target, series.spec.repository, self._records[series.id].snapshot_id
+        ):
+            raise BackupError(
+                f"Node {series.spec.node_name} wrote the backup to another place than the leader sees as the target "
+                f"{name_of(target)}; mount the same shared storage on every node."
+            )
 
     async def _ready_target(self, series: BackupSeries) -> BackupTarget:
         policy = series.run.policy
         if (target := target_of(self.store.snapshot, policy)) is None:
             raise BackupError("Its target was removed; add it again, or name another one.")
-        has_worked = not series.last.error and any(record.target_id == target.id for record in series.records)
-        if policy.consistency or not has_worked:  # no service is halted for a target that is down
+        await unlock_after_former_leader(self.repositories, target, series)
+        if any(record.target_id == target.id for record in (*series.records, *series.lost)):
+            await self.repositories.require_repository(target, series.spec.repository)
+        else:
             await self.repositories.ensure_repository(target, series.spec.repository)
         return target
 

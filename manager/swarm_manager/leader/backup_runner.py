@@ -83,7 +83,7 @@ class BackupRunner:
             changes.update(series)
         planned = {covered.series.id for covered in copies if covered.series and covered.policy}
         for series in view.backup_series.values():
-            is_empty = not (series.records or series.expired or series.HasField("run"))
+            is_empty = not (series.records or series.expired or series.lost or series.HasField("run"))
             # Anyone who asked for a backup that failed must have the time to read why.
             if is_empty and series.id not in planned and self.wall_s() > series.last.ended_s + 600 and changes.is_empty:
                 changes.delete(series)

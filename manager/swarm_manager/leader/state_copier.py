@@ -7,26 +7,29 @@ from functools import partial
 import structlog
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
 from swarm_api.kinds import name_of
+from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import PATIENCE_S, Restic
 from swarm_api.restic.targets import STATE_FILE, STATE_REPOSITORY
 from swarm_api.security.backup_file import write_backup
 
 from swarm_manager.control.backup import head_of
-from swarm_manager.control.backup_repositories import opened
+from swarm_manager.control.backup_repositories import opened, require_target
+from swarm_manager.core.backups.checks import is_wanted
 from swarm_manager.core.backups.state_copies import INTERVAL_S, records_digest, wait_s
 from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.leader.jobs import Jobs, commit
 from swarm_manager.leader.state_changes import StateChanges
+from swarm_manager.leader.state_upkeep import look_after_state, unlock_state
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
+from swarm_manager.store.managers import cluster_of
 
 _log = structlog.get_logger("backups")
 _BATCH_WINDOW_S = 0.5
 _WORK_FACTOR = 15  # as restic's own, which guards the file; the usual one would take 256 MiB of the leader
-_KEPT = ("--keep-last=10", "--keep-hourly=24", "--keep-daily=14")
 
 
 class StateCopier:
@@ -47,6 +50,8 @@ class StateCopier:
                 copied = {key: old for key, old in copied.items() if key in busy and not self._is_outdated(old)}
                 digest, pause_s = records_digest(self._store.snapshot), float(INTERVAL_S)
                 for target in self._store.snapshot.backup_targets.values():
+                    if target.read_only:
+                        continue
                     if left_s := wait_s(target.state, digest, time.time()):
                         pause_s = min(pause_s, left_s)
                     elif target.id not in busy:
@@ -56,24 +61,37 @@ class StateCopier:
                 await asyncio.sleep(_BATCH_WINDOW_S)
 
     async def copy_to(self, target: BackupTarget, term: int) -> None:
-        """Store the state once, and record the outcome. The first copy of each hour thins out the older ones."""
+        """Store the state once, and record the outcome. The first copy of each hour checks and thins out the others."""
         restic = opened(target, STATE_REPOSITORY, PATIENCE_S)
         try:
-            outcome = await self._store_state(restic, target.credentials.passphrase, term)
+            repository_id = await self._identify(target)
+            outcome = await self._store_state(restic, target, term)
+            outcome.repository_id = repository_id
         except ResticError as error:
             _log.warning("the cluster's state was not backed up", target=name_of(target), reason=str(error))
             outcome = StateBackup(error=str(error), failed_s=int(time.time()))
         await commit(self._store, term, partial(self._record, target, outcome))
-        if 0 < target.state.taken_s // INTERVAL_S < outcome.taken_s // INTERVAL_S:
-            try:
-                await restic.unlock(remove_all=True)
-                await restic.run("forget", "--prune", *_KEPT)
-            except ResticError as error:
-                _log.warning("old copies of the state were not deleted", target=name_of(target), reason=str(error))
+        is_new_hour = 0 < target.state.taken_s // INTERVAL_S < outcome.taken_s // INTERVAL_S
+        is_retry = target.check.is_incomplete and not outcome.error
+        if is_new_hour or is_retry or is_wanted(target.check, target):
+            await look_after_state(self._store, target.id, term, thin_out=is_new_hour)
 
-    async def _store_state(self, restic: Restic, passphrase: str, term: int) -> StateBackup:
+    async def _identify(self, target: BackupTarget) -> str:
+        """Prove that this is the right place, and return the id to remember it by."""
+        found = await require_target(target)
+        cluster = cluster_of(self._store.snapshot)
+        if not target.state.repository_id:
+            snapshots = await opened(target, STATE_REPOSITORY).snapshots()
+            if any(cluster.id not in snapshot.tags for snapshot in snapshots):
+                raise ResticError(Cause.OTHER_PLACE, f"{target.spec.url} has the backups of another cluster")
+        # A manager of 0.3 would keep the id when the target gets another address.
+        return found if cluster_version(cluster) >= Release(0, 4) else ""
+
+    async def _store_state(self, restic: Restic, target: BackupTarget, term: int) -> StateBackup:
+        passphrase = target.credentials.passphrase
         view = await self._store.read()
         head = head_of(view, term)
+        head.target_id = target.id
         content = await asyncio.to_thread(
             lambda: b"".join(write_backup(head, codec.dump(view), passphrase.encode(), work_factor=_WORK_FACTOR))
         )
@@ -82,7 +100,7 @@ class StateCopier:
         except ResticError as error:
             if error.cause is not Cause.LOCKED:
                 raise
-            await restic.unlock(remove_all=True)  # only leaders write here, so an earlier one has left it
+            await unlock_state(target)
             stored = await restic.store(STATE_FILE, content, [head.cluster_id])
         return StateBackup(
             snapshot_id=stored.id, taken_s=head.taken_at.seconds, index=view.index, records_digest=records_digest(view)

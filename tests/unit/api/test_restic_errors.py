@@ -20,6 +20,23 @@ from tests.snapshots import needs_restic
         ("Fatal: unable to open config file: Stat: dial tcp: connect: connection refused", Cause.UNREACHABLE),
         ("Host key verification failed.\nFatal: unable to start the sftp session", Cause.HOST_KEY),
         ("Fatal: unable to start the sftp session, error: packet too long", Cause.DENIED),  # the shell is nologin
+        (
+            (
+                "Fatal: unable to open config file: stat /access denied/volumes/signatures-1/config: no such file\n"
+                "Is there a repository at the following location?\nlocal:/access denied/volumes/signatures-1"
+            ),
+            Cause.NO_REPOSITORY,
+        ),
+        (
+            (
+                "Fatal: unable to open config file: Stat: The specified key does not exist.\n"
+                "Is there a repository at the following location?\ns3:http://127.0.0.1/forbidden/cluster"
+            ),
+            Cause.NO_REPOSITORY,
+        ),
+        ("Fatal: unable to open config file: Lstat volumes/signatures/config: does not exist", Cause.NO_REPOSITORY),
+        ("Fatal: unable to open config file: stat /b/cluster/config: permission denied", Cause.DENIED),
+        ("repository is already locked exclusively by PID 7 on signature-server by root", Cause.LOCKED),
     ],
 )
 def test_the_cause_is_named(printed: str, cause: Cause) -> None:

@@ -98,6 +98,7 @@ def test_the_state_is_due_hourly_after_backups_and_on_request() -> None:
 @pytest.mark.soak
 def test_a_node_opens_only_its_repository_even_after_a_leader_died_making_it(target: BackupTarget) -> None:
     async def check() -> None:
+        await repositories.opened(target, STATE_REPOSITORY).init()
         await repositories.opened(target, "half").init()
         for path in ("half", "new", "new"):
             await repositories.ensure_repository(target, path)

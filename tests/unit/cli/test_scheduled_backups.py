@@ -7,7 +7,7 @@ from itertools import count
 import grpc
 import pytest
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoreSnapshotRequest
+from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.backup_runner import BackupRunner
@@ -15,6 +15,7 @@ from swarm_manager.rpc.status import StatusError
 from swarm_manager.time_zones import zone_of
 
 from tests.unit.served_cluster import in_background, on_loop
+from tests.unit.whole_repositories import WholeRepositories
 
 FILE = "name: shop\nservices:\n  db: {image: db, volumes: ['data:/data']}\n%svolumes:\n  data: {x-backup: %s}\n"
 
@@ -26,7 +27,7 @@ def until(condition):
         time.sleep(0.01)
 
 
-class Shop:
+class Shop(WholeRepositories):
     """A stack with a volume. It also plays the node and the repositories."""
 
     def __init__(self, cluster, swarm, path):
@@ -58,12 +59,6 @@ class Shop:
     @property
     def series(self):
         return next(iter(self.core.snapshot.backup_series.values()), None)
-
-    def node_repository(self, target, path):
-        return ResticRepository(path=path)
-
-    async def ensure_repository(self, target, path):
-        pass
 
     async def forget_snapshots(self, target, path, snapshot_ids):
         self.forgotten += snapshot_ids

@@ -15,6 +15,7 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget, RepositoryCheck
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import name_of
+from swarm_api.restic.errors import Cause
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -66,6 +67,8 @@ def is_check_due(series: BackupSeries, targets: Iterable[BackupTarget], now_s: i
     check = series.check
     if check.snapshot_id != _latest_id(series) or _has_failed_test(series):
         return True
+    if check.ended_s < series.last.ended_s and _tells_of_damage(series.last.error):
+        return True
     for target in targets:
         was_updated = check.index < target.state.wanted_index
         if is_wanted(check, target, series.since_s) or (check.error and was_updated):
@@ -85,7 +88,7 @@ def series_plan(series: BackupSeries, target: BackupTarget, now_s: int) -> Check
     size_bytes = max(record.size_bytes for record in records) + sum(record.added_bytes for record in records[1:])
     parts = min(ceil(size_bytes / _PART_BYTES) or 1, _MAX_PARTS)
     plan = _plan(series.check, target, parts, now_s, series.since_s)
-    if _has_failed_test(series) and not plan.has_bad_data:
+    if (_has_failed_test(series) or _tells_of_damage(series.prune_error)) and not plan.has_bad_data:
         plan = replace(plan, part=ALL_DATA)
     if plan.has_bad_data and not series.check.is_incomplete:
         earlier = (record for record in records if record.ended_s < series.check.ended_s)
@@ -174,6 +177,10 @@ def _error(target: str, found: Inspection, needed: frozenset[str]) -> str:
 
 def _has_failed_test(series: BackupSeries) -> bool:
     return bool(series.test.error) and series.check.ended_s < series.test.ended_s
+
+
+def _tells_of_damage(error: str) -> bool:
+    return any(cause.value[0] in error for cause in (Cause.DAMAGED, Cause.VANISHED))
 
 
 def _latest_id(series: BackupSeries) -> str:

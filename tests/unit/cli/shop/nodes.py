@@ -4,7 +4,7 @@ import time
 
 from swarm_api.containers_pb2 import NodeUsage
 from swarm_api.images.image_names import digest_of
-from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress
+from swarm_api.node_backups_pb2 import SnapshotProgress
 from swarm_api.node_doctor_pb2 import ExamineResponse
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
@@ -19,6 +19,7 @@ from swarm_manager.errors import RefusedError
 from tests.unit.cli.test_containers import Container
 from tests.unit.core.simulated import FakeWorker
 from tests.unit.nodes_with_volumes import Node, NodesWithVolumes
+from tests.unit.whole_repositories import WholeRepositories
 
 _PUBLIC_IMAGES = ("postgres:15", "nginx:1.27", "redis:7")
 _OF_CONTAINERS = ("Exec", "Attach", "StatPath", "GetArchive", "PutArchive", "ListProcesses", "LookUpName")
@@ -45,7 +46,7 @@ class ShopWorker(FakeWorker):
         return TASK_STATE_COMPLETE if service in ("shop_migrate", "shop_report") else following
 
 
-class ShopNodes:
+class ShopNodes(WholeRepositories):
     """`NodeCalls`, and the repositories of backups. Volumes have real files, served by the worker's own code."""
 
     def __init__(self, cluster, folder):
@@ -103,12 +104,3 @@ class ShopNodes:
     async def stop(self):
         for node in self._disks.values():
             await node.stop()
-
-    def node_repository(self, target, path):
-        return ResticRepository(path=path)
-
-    async def ensure_repository(self, target, path):
-        pass
-
-    async def forget_snapshots(self, target, path, snapshot_ids):
-        pass

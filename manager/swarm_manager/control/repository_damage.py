@@ -1,0 +1,73 @@
+"""Finds the snapshots of a restic repository that cannot be restored, and deletes them on request."""
+
+from collections.abc import Awaitable, Collection
+
+from swarm_api.restic.errors import Cause, ResticError
+from swarm_api.restic.repository import Restic
+
+from swarm_manager.core.backups.checks import CheckPlan, Inspection
+
+
+async def inspect(restic: Restic, listed: frozenset[str], plan: CheckPlan) -> Inspection:
+    """Check a repository that lists these snapshots. A whole one is only read, and not even locked."""
+    suspects = listed if plan.repair else listed & plan.snapshot_ids
+    lost = plan.snapshot_ids - listed
+    has_gaps = await _has_gaps(restic)
+    if has_gaps:
+        lost |= await _incomplete(restic, sorted(suspects))
+        if plan.repair:
+            await _delete(restic, lost & listed)
+            has_gaps = False
+    has_bad_data = plan.has_bad_data
+    if plan.part and not has_gaps:
+        has_bad_data = not await _passes(_check(restic, f"--read-data-subset={plan.part}"))
+    if has_bad_data:
+        lost |= plan.damaged
+        for snapshot_id in suspects - lost - plan.judged:
+            if not await _passes(restic.read_through(snapshot_id)):
+                lost |= {snapshot_id}
+    if not plan.repair:
+        return Inspection(lost, is_damaged=has_gaps or has_bad_data, has_bad_data=has_bad_data)
+    if has_bad_data:
+        await _delete(restic, lost & listed)
+        await _check(restic, "--read-data")
+    return Inspection(lost, is_repaired=True)
+
+
+async def _has_gaps(restic: Restic) -> bool:
+    """Say whether snapshots lack data. The index is corrected, or new backups would rely on files that are gone."""
+    if await _passes(_check(restic)):
+        return False
+    await restic.unlock()
+    await restic.run("rebuild-index")
+    return not await _passes(_check(restic))
+
+
+async def _incomplete(restic: Restic, ids: list[str]) -> set[str]:
+    """Return the snapshots whose data the index lacks, by bisection. Adding up their sizes fails for just those."""
+    if not ids or await _passes(restic.run("stats", "--no-lock", "--mode=raw-data", "--", *ids)):
+        return set()
+    if len(ids) == 1:
+        return set(ids)
+    middle = len(ids) // 2
+    return await _incomplete(restic, ids[:middle]) | await _incomplete(restic, ids[middle:])
+
+
+async def _delete(restic: Restic, ids: Collection[str]) -> None:
+    await restic.unlock()
+    await restic.forget(ids)
+    await restic.run("prune", "--quiet", "--max-unused=0")  # a new backup would reuse bad data that stayed
+
+
+async def _check(restic: Restic, *options: str) -> None:
+    await restic.run("check", "--no-lock", *options)
+
+
+async def _passes(command: Awaitable[object]) -> bool:
+    try:
+        await command
+    except ResticError as error:
+        if error.cause is not Cause.DAMAGED:
+            raise
+        return False
+    return True
