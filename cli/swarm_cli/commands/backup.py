@@ -140,6 +140,11 @@ def _contents(head: BackupHead) -> str:
 @click.argument("file", required=False)
 @click.option("--from", "url", default="", metavar="URL", help="Restore from a backup target instead of a file.")
 @click.option("--snapshot", default="", metavar="ID", help="The target's snapshot of the state. Default: the latest.")
+@click.option(
+    "--rehearsal",
+    is_flag=True,
+    help="Only try the restore: write to no target, order no certificate, send no alert, take no floating address.",
+)
 @passphrase_option
 @target_options
 @click.option(
@@ -172,6 +177,7 @@ def restore(
     config_file: str | None,
     url: str = "",
     snapshot: str = "",
+    rehearsal: bool = False,
     **access: str,
 ) -> None:
     """Create a cluster from a backup, with this machine as its only manager.
@@ -186,11 +192,13 @@ def restore(
     if file and (snapshot or any(access.values())):
         raise InputError("--snapshot and the options for S3 and SFTP are only for --from; leave them out.")
     passphrases = passphrases_to_try(passphrase_file)
+    source = credentials = None
     if not file:
         from swarm_cli.local.stored_state import fetched_state
 
         folder = Daemon.of(session).paths.state_dir  # a daemon in a container sees it, too
-        fetched = fetched_state(*read_target(url, access, passphrase=passphrases[0]), snapshot, folder)
+        source, credentials = read_target(url, access, passphrase=passphrases[0])
+        fetched = fetched_state(source, credentials, snapshot, folder)
         file = click.get_current_context().with_resource(fetched)
     _, passphrase = _open_backup(file, passphrases)
     address = with_port(advertise_address or default_address())
@@ -204,12 +212,24 @@ def restore(
         data_path_address=data_path_address,
         availability=from_label(NodeAvailability, availability),
         nodes_due_after=wait_for_nodes,
+        rehearsal=rehearsal,
+        source=source,
+        source_credentials=credentials,
     )
     made = daemon.call(lambda stub: stub.Restore, request, _RESTORE_S)
+    for warning in made.warnings:
+        warn(warning)
     if session.format != "table":
         print_document(made, session.format)
         return
     taken = f"{moment(made.taken_at)} UTC"
+    if rehearsal:
+        echo(
+            f"Cluster {made.cluster_id} is restored as of {taken}, as a rehearsal. Its services run with their real "
+            "secrets.\nJoin other spare machines if you need them, and run:\n\n    swarm-cli backups restore --all\n\n"
+            "When you are done, run 'swarm-cli leave --force' on each."
+        )
+        return
     echo(
         f"Cluster {made.cluster_id} is restored as of {taken}: this node ({made.node_id}) is its only manager, "
         f"in epoch {made.epoch}.\n"

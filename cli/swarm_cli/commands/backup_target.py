@@ -12,6 +12,7 @@ from swarm_api.text.durations import duration
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.param_type import ParamType
+from swarm_cli.local import consent
 from swarm_cli.local.password import passphrase_option, read_passphrase
 from swarm_cli.local.target_access import read_target, target_options
 from swarm_cli.render.inspect import show_objects
@@ -90,7 +91,11 @@ def list_() -> None:
         for target in targets:
             saved = ago(Timestamp(seconds=target.state.taken_s)) if target.state.taken_s else "not yet"
             min_age = duration(target.spec.min_age_s) if target.spec.min_age_s else "none"
-            shown.add(name_of(target), target.spec.url, saved, min_age, target.state.error, of=target)
+            if target.read_only:
+                saved += " (read-only)"
+            shown.add(
+                name_of(target), target.spec.url, saved, min_age, target.state.error or target.check.error, of=target
+            )
         return shown
 
     current().show(list(targets), table)
@@ -124,9 +129,7 @@ def update(name: str, url: str, min_age_s: int | None, **access: str) -> None:
 def sync(names: tuple[str, ...]) -> None:
     """Store the cluster's state in targets now (default: in all)."""
     targets = current().client.backup_targets
-    names = names or tuple(map(name_of, targets.list()))
-    if not names:
-        raise CliError("There is no backup target; add one with 'swarm-cli backup-target add'.")
+    names = _named_or_all(names)
 
     def act(name: str) -> None:
         spec = BackupTargetSpec()
@@ -144,6 +147,54 @@ def _wait_for_state(target: BackupTarget) -> str:
         if state.error:
             raise CliError(state.error)
         time.sleep(_POLL_INTERVAL_S)
+
+
+@backup_target.command()
+@click.argument("names", nargs=-1, metavar="[NAME]...")
+@click.option("--repair", is_flag=True, help="Delete the backups that cannot be restored, so that the check passes.")
+@click.option("--detach", "-d", is_flag=True, help="Do not wait for the result.")
+@consent.yes_option
+def check(names: tuple[str, ...], repair: bool, detach: bool, yes: bool) -> None:
+    """Read and check all backups in targets now (default: in all).
+
+    By itself, the cluster checks a repository's structure after each backup, and a part of its data each day.
+    """
+    targets = current().client.backup_targets
+    names = _named_or_all(names)
+    if repair:
+        consent.ask("Backups that are missing or damaged will be given up for good.", yes=yes)
+
+    def act(name: str) -> None:
+        target = targets.check(name, repair=repair)
+        if detach:
+            echo(name)
+        elif errors := _wait_for_checks(target):
+            raise CliError("\n".join(errors))
+        else:
+            echo(f"The backups in {name} have passed the check.")
+
+    each(names, "check", act)
+
+
+def _wait_for_checks(target: BackupTarget) -> list[str]:
+    """Return the errors of the check that the target waits for."""
+    client, wanted = current().client, target.wanted_check
+    while True:
+        checks = [("The cluster's state", client.backup_targets.list([target.id])[0].check)]
+        for series in (status.series for status in client.backups.list().backups):
+            is_there = any(record.target_id == target.id for record in (*series.records, *series.lost))
+            if is_there and series.since_s <= wanted.asked_s:
+                checks.append((name_of(series), series.check))
+        if all(result.index >= wanted.index for _, result in checks):
+            return [f"{name}: {result.error}" for name, result in checks if result.error]
+        time.sleep(_POLL_INTERVAL_S)
+
+
+def _named_or_all(names: tuple[str, ...]) -> tuple[str, ...]:
+    names = names or tuple(map(name_of, current().client.backup_targets.list()))
+    if not names:
+        raise CliError("There is no backup target; add one with 'swarm-cli backup-target add'.")
+    return names
 
 
 @backup_target.command("rm")

@@ -231,6 +231,18 @@ def versions() -> None:
     session.show({"cluster": cluster, "nodes": dict(nodes)}, lambda: table)
 
 
+@cluster.command("go-live")
+@consent.yes_option
+def go_live(yes: bool) -> None:
+    """Turn a rehearsal into the real cluster.
+
+    Turn the original off first. Both would delete backups in the same targets, and claim the same addresses.
+    """
+    consent.ask("This cluster will take the place of the original, which must be off for good.", yes=yes)
+    current().client.go_live()
+    echo("The cluster is live: it takes backups, orders certificates, sends alerts and holds its floating addresses.")
+
+
 @cluster.command()
 @consent.yes_option
 def finalize(yes: bool) -> None:

@@ -26,6 +26,10 @@ from swarm_manager.core.alerts.conditions import full_reason, plain_line
 from swarm_manager.core.alerts.ledger import alerting_of, takes_notices
 from swarm_manager.core.alerts.messages import Message, cluster_name
 from swarm_manager.core.overview.problems import Scope
+from swarm_manager.core.rehearsal import (
+    REHEARSAL,
+    is_rehearsal,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS
@@ -126,6 +130,8 @@ class AlertRpcs(ServicerBase):
     async def TestAlertChannels(self, request: TestAlertChannelsRequest) -> AlertChannels:
         """Send a test message to channels, and say how each attempt went."""
         view = await self._view(stale=False)
+        if is_rehearsal(view):
+            raise RefusedError(REHEARSAL)
         stored = alerting_of(view)
         alert = Alert(
             id="test", kind="test", title="This is a test", reason="Nothing is wrong.", began_s=int(time.time())

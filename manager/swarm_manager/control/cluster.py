@@ -33,11 +33,15 @@ from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.image_copies import receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
+from swarm_manager.core.rehearsal import (
+    is_rehearsal,
+)
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
-from swarm_manager.errors import RefusedError
+from swarm_manager.errors import DeniedError, RefusedError
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import RaftView
@@ -107,6 +111,8 @@ class ClusterRpcs(ServicerBase):
                     check_policy(snapshot, changed.spec.backup, "The default backup")
                 if changed.spec.encrypted_overlays and not cluster.spec.encrypted_overlays:
                     _refuse_without_keys(snapshot)
+            if request.go_live:
+                _go_live(snapshot, changed, changes)
             if request.rotate_worker_token:
                 changed.root_ca.join_tokens.worker = _new_token(cluster)
             if request.rotate_manager_token:
@@ -205,3 +211,16 @@ def manager_infos(raft: RaftView) -> list[ManagerInfo]:
             info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(member.unreachable_s * SECOND_NS)))
         managers.append(info)
     return managers
+
+
+def _go_live(view: Snapshot, cluster: Cluster, changes: ChangeSetBuilder) -> None:
+    if not grants(view).is_admin:
+        raise DeniedError("only an admin can turn a rehearsal into the real cluster")
+    if not is_rehearsal(view):
+        raise RefusedError("This cluster is no rehearsal, so it is live already.")
+    cluster.ClearField("rehearsal")
+    for target in map(copy_of, view.backup_targets.values()):
+        target.read_only = False
+        target.is_unread = True  # the original has gone on with its backups
+        target.state.wanted_index = view.index + 1
+        changes.update(target)

@@ -28,6 +28,9 @@ from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 from swarm_manager.ca import limited_tokens, rotation
 from swarm_manager.ca.issue import issue, remember
 from swarm_manager.control.writes import check_spec, write
+from swarm_manager.core.rehearsal import (
+    is_of_original,
+)
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -87,6 +90,8 @@ class NodeCertificateRpcs(ServicerBase):
         view = await self._view()
         limited_tokens.find(cluster_of(view).root_ca, caller().proof, now_timestamp())
         node_id = _proven_node(request, view)
+        if is_of_original(view, node_id):
+            raise DeniedError(f"this cluster is a rehearsal, and node {node_id} belongs to the original")
         may_manage = caller().role == JOINER_MANAGER
         return await self._renewed(node_id, request, lambda _: may_manage, may_manage=may_manage)
 

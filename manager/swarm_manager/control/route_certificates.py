@@ -16,6 +16,10 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.refusals import refusal_but_to_admins
 from swarm_manager.core.certificates import needs, orders
 from swarm_manager.core.certificates.status import NAME_A_CA
+from swarm_manager.core.rehearsal import (
+    REHEARSAL,
+    is_rehearsal,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
@@ -70,6 +74,8 @@ class CertificateRpcs(ServicerBase):
         view, account = await self._view(), None
         before = cluster_of(view).acme
         if request.HasField("config") and request.request_id not in view.requests:
+            if is_rehearsal(view):
+                raise RefusedError(REHEARSAL)
             account = await _registered(before, request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> api.SetAcmeResponse:
@@ -102,6 +108,8 @@ class CertificateRpcs(ServicerBase):
                 raise RefusedError(f"The certificate of {host} comes from a secret; update that secret.")
             changed = copy_of(stored)
             if stored.needed == needs.ACME:
+                if is_rehearsal(snapshot):
+                    raise RefusedError(REHEARSAL)
                 _refuse_order(cluster_of(snapshot), stored, changes.wall_ns // SECOND_NS)
                 changed.acme.renew_s = changed.order.not_before_s = 0
             else:

@@ -8,6 +8,9 @@ from swarm_manager.alert_delivery import DeliveryError
 from swarm_manager.alert_delivery.deliver import deliver
 from swarm_manager.core.alerts.ledger import alerting_of, drop_delivered, next_notices, takes_notices
 from swarm_manager.core.alerts.messages import Message, cluster_name
+from swarm_manager.core.rehearsal import (
+    is_rehearsal,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -25,7 +28,7 @@ class AlertSender:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self._store, lambda view: (view.alertings,))
+        changes = StateChanges(self._store, lambda view: (view.alertings, view.cluster))
         senders: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(changes.follow())
@@ -56,6 +59,8 @@ class AlertSender:
 
     def _due(self, name: str) -> tuple[AlertChannel, Message] | None:
         view = self._store.snapshot
+        if is_rehearsal(view):
+            return None
         for channel in alerting_of(view).channels:
             if channel.name != name:
                 continue

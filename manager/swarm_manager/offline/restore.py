@@ -7,13 +7,15 @@ the next one starts from the beginning.
 
 import contextlib
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarm_api import ids
 from swarm_api.addresses import raft_address
 from swarm_api.backup_pb2 import BackupHead
+from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.epochs import first_index, first_term, next_epoch
+from swarm_api.kinds import BACKUP_TARGET
 from swarm_api.naming import node_name
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import RestoreRequest, RestoreResponse
@@ -26,9 +28,15 @@ from swarm_manager.audit import records
 from swarm_manager.ca.issue import remember
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
+from swarm_manager.core.rehearsal import (
+    is_rehearsal,
+    restored_targets,
+    target_warnings,
+)
 from swarm_manager.core.state import codec
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS, after_rest, timestamp
+from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.errors import StartError
 from swarm_manager.offline import raft_folder
 from swarm_manager.offline.init import refuse_node, save_sole_manager, sole_manager_credentials
@@ -56,9 +64,13 @@ def restore(settings: Settings, request: RestoreRequest) -> RestoreResponse:
         check_listen_address(listen_address)
     refuse_node(settings)
     backup = read_backup(Path(request.path), request.passphrase)
+    request.rehearsal |= is_rehearsal(backup.state)
+    if request.rehearsal:
+        _refuse_known_address(backup.state, request.advertise_address)
     reset = _reset_to_one(backup, request, time.time_ns())
+    targets = restored_targets(backup.state, request, backup.head.target_id)
     try:
-        _write(settings, backup, reset, listen_address, request.data_path_address)
+        _write(settings, _with_targets(backup, targets), reset, listen_address, request.data_path_address)
     except OSError as error:
         with contextlib.suppress(OSError):
             settings.remove_leftovers()
@@ -72,6 +84,7 @@ def restore(settings: Settings, request: RestoreRequest) -> RestoreResponse:
         taken_at=backup.head.taken_at,
         epoch=reset.restoration.epoch,
         nodes=sorted(node_name(node) for node in backup.state.nodes.values()),
+        warnings=target_warnings(backup.state, targets, rehearsal=request.rehearsal),
     )
 
 
@@ -102,7 +115,7 @@ def _reset_to_one(backup: Backup, request: RestoreRequest, now_ns: int) -> Clust
     epoch = next_epoch(backup.head.term, now_ns / SECOND_NS)
     restored_at_ns = after_rest(backup.state.clock_ns, backup.state.wall_ahead_ns, now_ns)
     now = timestamp(restored_at_ns)
-    due = timestamp(restored_at_ns + request.nodes_due_after.ToNanoseconds())
+    due = now if request.rehearsal else timestamp(restored_at_ns + request.nodes_due_after.ToNanoseconds())
     sole_manager = Node(id=ids.new_id(), manager_address=request.advertise_address)
     sole_manager.spec.availability = request.availability
     sole_manager.status.state = NodeState.NODE_STATE_UNKNOWN
@@ -110,7 +123,25 @@ def _reset_to_one(backup: Backup, request: RestoreRequest, now_ns: int) -> Clust
     sole_manager.status.since.CopyFrom(now)
     restoration = Restoration(epoch=epoch, restored_at=now, taken_at=backup.head.taken_at, nodes_due=due)
     audit = records.of_call(LOCAL_ADMIN, "Restore", records.DONE, backup.state, sole_manager.id)
-    return ClusterReset(sole_manager, first_index(epoch, backup.state.index), restoration, audit)
+    return ClusterReset(
+        sole_manager, first_index(epoch, backup.state.index), restoration, audit, is_rehearsal=request.rehearsal
+    )
+
+
+def _refuse_known_address(state: Snapshot, address: str) -> None:
+    for node in state.nodes.values():
+        if node.manager_address == address:
+            raise StartError(
+                f"{address} is the address of the original's manager {node_name(node)}, and the others would step down "
+                "if they met a rehearsal there: give --advertise-address another address or port"
+            )
+
+
+def _with_targets(backup: Backup, targets: list[BackupTarget]) -> Backup:
+    txn = Transaction(backup.state)
+    for target in targets:
+        txn.put(BACKUP_TARGET.number, target)
+    return replace(backup, state=txn.snapshot(backup.state.index))
 
 
 def _write(

@@ -51,6 +51,9 @@ from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
 from swarm_manager.core.access.docker_view import may_view
+from swarm_manager.core.rehearsal import (
+    is_of_original,
+)
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, JournalFullError, ManagerError, NotLeaderError, UnavailableError
 from swarm_manager.rpc.caller_proof import LOCAL_ROOT, MAC, CallerProofs
@@ -326,6 +329,8 @@ class Authenticator:
         view = self._store.snapshot
         if view.cluster is None:
             return role
+        if is_of_original(view, node_id):
+            raise DeniedError(f"this cluster is a rehearsal, and node {node_id} belongs to the original")
         node = view.nodes.get(node_id)
         if node is None or node_id in view.cluster.revoked_nodes:  # revocations are forgotten, and lost by a restore
             raise DeniedError(

@@ -45,6 +45,17 @@ class BackupTargets:
             on_warning(warning)
         return response.target
 
+    def check(self, name: str, *, repair: bool = False) -> BackupTarget:
+        """Have all data in a target checked; with `repair`, the backups that cannot be restored are given up.
+
+        The target and each series have their result once their `check.index` reaches `wanted_check.index`.
+        """
+        request = api.UpdateBackupTargetRequest(check=True, repair=repair, request_id=new_id())
+        request.spec.annotations.name = name
+        return self._connection.call_on(
+            lambda channel: BackupTargetsStub(channel).UpdateBackupTarget, request, _TEST_S, attempt_s=_TEST_S
+        ).target
+
     def remove(self, name: str, *, force: bool = False, on_warning: Callable[[str], None] = lambda _: None) -> None:
         """Forget a target, and with `force` the backups that are recorded there. Its files stay."""
         request = api.RemoveBackupTargetRequest(name=name, force=force, request_id=new_id())

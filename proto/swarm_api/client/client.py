@@ -327,6 +327,10 @@ class Client:
         self.connection.call(lambda stub: stub.UpdateCluster, request)
         return self.unlock_key()
 
+    def go_live(self) -> None:
+        """Turn a rehearsal into the real cluster; PreconditionError if it is none."""
+        self.connection.call(lambda stub: stub.UpdateCluster, UpdateClusterRequest(go_live=True, request_id=new_id()))
+
     def unlock(self, unlock_key: str) -> None:
         """Unlock the local manager; PreconditionError when it is not locked."""
         self.connection.call(lambda stub: stub.Unlock, UnlockRequest(unlock_key=unlock_key))

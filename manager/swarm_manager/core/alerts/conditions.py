@@ -18,7 +18,7 @@ from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
 #: What an operator has done, or has time for.
-_NO_ALERTS = frozenset({"upgrade", "node_left", "machine_changed", "image_spare", "quorum_lost"})
+_NO_ALERTS = frozenset({"upgrade", "rehearsal", "node_left", "machine_changed", "image_spare", "quorum_lost"})
 _OF_MISSING_TASKS = frozenset({"no_node", "data_lost", "replicas_missing"})
 _FILLING_SHARE = 0.9
 _MAX_TEXT = 300

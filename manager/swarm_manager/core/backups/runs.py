@@ -15,6 +15,10 @@ from swarm_api.states import is_folder
 from swarm_manager.core.backups.doubts import accept, follow_copy
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.retention import staying_ids
+from swarm_manager.core.rehearsal import (
+    REHEARSAL,
+    is_rehearsal,
+)
 from swarm_manager.core.schedule.copies import BLOCKED, place_of
 from swarm_manager.core.schedule.volume_work import Work, why_held
 from swarm_manager.core.schedule.volumes import local_data
@@ -45,6 +49,8 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
 
 def obstacles(view: View, covered: Covered) -> Iterator[str]:
     """Yield a sentence for each reason why the copy cannot be backed up now."""
+    if is_rehearsal(view):
+        yield REHEARSAL
     node = place_of(view, covered.copy)
     if view.node_is_gone(covered.copy.node_id):
         restore = restore_recorded(view, covered.volume, covered.copy) or "restore its data elsewhere"

@@ -10,6 +10,9 @@ from swarm_api.objects_pb2 import Cluster
 from swarm_api.route_certificates_pb2 import AcmeConfig, AcmeOrder, Certificate, CertifiedKey
 
 from swarm_manager.core.certificates.needs import ACME, can_order, host_of, renewal_s
+from swarm_manager.core.rehearsal import (
+    is_rehearsal,
+)
 from swarm_manager.core.state.snapshot import View
 
 # Let's Encrypt allows five failed validations of a name in an hour, and 300 orders of an account in three hours.
@@ -25,7 +28,7 @@ _MIN_ASK_S, _MAX_ASK_S = 60, 86400
 def agenda(view: View) -> Iterator[tuple[str, float]]:
     """Yield the id of each certificate that the ACME CA is to provide, and when the CA is next needed for it."""
     cluster = view.cluster
-    if cluster is None or not cluster.acme.url or cluster.keys_exposed:
+    if cluster is None or not cluster.acme.url or cluster.keys_exposed or is_rehearsal(view):
         return
     for certificate in view.certificates.values():
         if certificate.needed == ACME and can_order(host_of(certificate), cluster.acme.config):

@@ -9,13 +9,23 @@ from dataclasses import dataclass
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import Stored, is_removed, kind_of
-from swarm_api.objects_pb2 import OBJECT_KIND_CLUSTER, OBJECT_KIND_NODE, OBJECT_KIND_VOLUME, Node, Restoration
+from swarm_api.objects_pb2 import (
+    OBJECT_KIND_CLUSTER,
+    OBJECT_KIND_NODE,
+    OBJECT_KIND_VOLUME,
+    Node,
+    Rehearsal,
+    Restoration,
+)
 from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.core.backups.restored_state import settled
 from swarm_manager.core.events.clusters import restored
 from swarm_manager.core.orchestrate.volume_removal import give_up
+from swarm_manager.core.rehearsal import (
+    OF_THE_ORIGINAL,
+)
 from swarm_manager.core.state.node_names import REPLACEABLE_S
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -33,6 +43,7 @@ class ClusterReset:
     index: int
     restoration: Restoration
     audit: bytes = b""  # what the audit log says of it
+    is_rehearsal: bool = False
 
 
 def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
@@ -51,6 +62,8 @@ def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
     if before.cluster is not None:
         cluster = copy_of(before.cluster)
         cluster.restoration.CopyFrom(reset.restoration)
+        if reset.is_rehearsal:
+            cluster.rehearsal.CopyFrom(Rehearsal(original_node_ids=sorted(before.nodes)))
         txn.put(OBJECT_KIND_CLUSTER, _stamped(cluster, reset))
     txn.clock_ns = max(before.clock_ns, ns(reset.restoration.restored_at))
     wall_time_ns = txn.clock_ns + txn.wall_ahead_ns
@@ -85,7 +98,12 @@ def _as_worker(node: Node, reset: ClusterReset) -> Node:
     is_restored = reset.restoration.HasField("nodes_due")
     if is_restored and not (has_left(node) or node.HasField("former_spec")):
         changed.replaceable_until.seconds = reset.restoration.restored_at.seconds + REPLACEABLE_S
-    if is_restored and node.status.state == NodeState.NODE_STATE_READY:
+    if reset.is_rehearsal:
+        changed.status.state = NodeState.NODE_STATE_DOWN
+        changed.status.message = OF_THE_ORIGINAL
+        changed.status.since.CopyFrom(reset.restoration.restored_at)
+        changed.status.ClearField("expected_by")
+    elif is_restored and node.status.state == NodeState.NODE_STATE_READY:
         changed.status.state = NodeState.NODE_STATE_DISCONNECTED
         changed.status.message = NOT_RETURNED
         changed.status.since.CopyFrom(reset.restoration.restored_at)

@@ -18,6 +18,10 @@ from swarm_manager.core.allocate.port_ledger import cluster_ports, listening_nod
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
+from swarm_manager.core.rehearsal import (
+    REHEARSAL,
+    is_rehearsal,
+)
 from swarm_manager.core.state.objects import port_key, port_text, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
@@ -124,6 +128,8 @@ def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks
 
 
 def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
+    if is_rehearsal(view):
+        yield Problem("rehearsal", REHEARSAL)
     yield from (Problem("quorum", text) for text in _about_quorum(members))
     yield from (Problem("manager_dead", text) for text in _about_autopilot(view, members))
     yield from (Problem("mass_silence", text) for text in about_held_nodes(view))

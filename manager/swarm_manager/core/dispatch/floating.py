@@ -7,13 +7,16 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.floating_pb2 import FloatingAssignment
 from swarm_api.naming import FLOATING_KEY
 
+from swarm_manager.core.rehearsal import (
+    is_rehearsal,
+)
 from swarm_manager.core.state.snapshot import View
 
 
 def floating_assignments(view: View, node_id: str) -> Iterator[Assignment]:
     """Yield the node's one assignment, if the cluster has floating addresses. A move changes it on two nodes only."""
     cluster = view.cluster
-    if cluster is None or not cluster.floating_addresses:
+    if cluster is None or not cluster.floating_addresses or is_rehearsal(view):
         return
     item = FloatingAssignment(node=view.name_of_node(node_id))
     if cluster.spec.HasField("restart_grace"):

@@ -7,6 +7,10 @@ from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_OK, S
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.floating.holders import PROXY_PROBLEM, obstacle, owner, report_of
+from swarm_manager.core.rehearsal import (
+    OF_THE_ORIGINAL,
+    is_rehearsal,
+)
 from swarm_manager.core.state.snapshot import View
 
 _NODES_NAMED = 5
@@ -20,6 +24,8 @@ def status_of(view: View, address: FloatingAddress) -> FloatingAddressStatus:
 
 
 def _judge(view: View, address: FloatingAddress) -> tuple[Judgement, Remedy | None]:
+    if is_rehearsal(view):
+        return Judgement(severity=SEVERITY_WARNING, state="no node", reason=OF_THE_ORIGINAL), None
     spec = address.spec
     if (node := owner(view, address)) is not None:
         return _error("no node", f"It is an address of node {node_name(node)} itself"), Remedy(

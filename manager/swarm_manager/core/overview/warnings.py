@@ -43,6 +43,7 @@ WORDING = {
     "network": ("Node {name} has a network problem", "Run the doctor on the node; drain it until it is repaired."),
     "port": ("{name} publishes a port that is in use", "Publish another port."),
     "quorum": ("The quorum is at risk", "Promote a third manager, or demote one."),
+    "rehearsal": ("This cluster is a rehearsal", "Discard it when you are done, or let it go live."),
     "upgrade": ("The upgrade is not finalized", "Finalize it once you are sure that you will not go back."),
     "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }

@@ -137,6 +137,7 @@ OF_DEPLOYERS = _lines("""
 #: These succeed for an admin, and are refused to the deployer.
 OF_ADMINS = _lines("""
     backup-target add second /more-backups --passphrase-file text
+    backup-target check --detach
     backup-target inspect offsite
     backup-target ls
     backup-target rm --force offsite
@@ -208,6 +209,7 @@ OF_ADMINS = _lines("""
 REFUSED = {
     "node demote --yes n1": "manager",
     "node rm n2": "is up",
+    "cluster go-live --yes": "no rehearsal",
     "backup-target rm offsite": "--force",
     "alert test": "channel",
     "port-forward db {closed}:5432": "is taken",
