@@ -21,6 +21,7 @@ from swarm_api.types_pb2 import Annotations, Remedy
 from swarm_manager.control.permitted import find, may_be_privileged, require, sees
 from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
+from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
 from swarm_manager.core.backups.restore_places import (
     RestoreError,
@@ -179,6 +180,7 @@ class _Plan:
         view, request = self._view, self._request
         refuse_second(group)
         asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
+        asked.live = request.live
         asked.node_id = self._node_for(group)
         node, begun = view.name_of_node(asked.node_id), []
         warnings = [f"Node {node} {why}; change the service." for why in misfits(view, group, asked.node_id)]
@@ -202,6 +204,11 @@ class _Plan:
                 restore_id=restore.id,
                 overwrites=restore.replace,
             )
+            if loads_live(restore):
+                warnings.append(
+                    f"The dump of {restore.volume} goes into the running task: clients can reach it meanwhile, and a "
+                    "load that fails may leave a part of the data."
+                )
             if restore.source_node_id not in ("", restore.node_id):
                 old = f"the old copy of {restore.volume}"
                 warnings.append(f"If {restore.source_node_name} returns later, {old} stays there, unused.")

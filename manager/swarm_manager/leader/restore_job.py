@@ -6,8 +6,8 @@ continues where the last one stopped.
 
 import asyncio
 import time
-from collections.abc import Callable
-from contextlib import aclosing
+from collections.abc import Callable, Iterator
+from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 
@@ -15,12 +15,15 @@ import grpc
 from google.protobuf.message import Message
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
 from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
+from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
 
+from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
+from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
@@ -77,9 +80,9 @@ class RestoreJobs:
             node_id = series.spec.node_id
             if view.node_is_gone(node_id):
                 node_id = self.store.raft.node_id
+            was_loaded = False
             try:
-                request = self._reading(series, series.test.id, series.test.snapshot_id)
-                await self._call(node_id, "VerifySnapshot", request)
+                was_loaded = await self._test_on(node_id, series)
             except (RestoreError, ManagerError, ResticError) as error:
                 why = str(error)[:MAX_PROBLEM_LENGTH]
                 if isinstance(error, UnavailableError):
@@ -90,8 +93,25 @@ class RestoreJobs:
         def note(current: BackupSeries) -> None:
             if current.test.id == series.test.id:
                 end_test(current, int(self.wall_s()), why)
+                current.test.was_loaded = was_loaded
 
         await change_series(self.store, self.term, [series.id], note)
+
+    async def _test_on(self, node_id: str, series: BackupSeries) -> bool:
+        """Say whether a dump was loaded. Only the node with the data is known to suit their service."""
+        view = self.store.snapshot
+        read = self._reading(series, series.test.id, series.test.snapshot_id)
+        loader = loader_of(view, series, node_id)
+        if loader is None or not read.snapshot.is_dump or node_id != series.spec.node_id:
+            await self._call(node_id, "VerifySnapshot", read)
+            return False
+        task_id = new_id()
+        request = StageRestoreRequest(id=read.id, is_test=True, loaders=[loader.as_sent(view, task_id)])
+        part = request.parts.add(repository=read.repository, snapshot=read.snapshot, volume=name_of(series))
+        part.load.CopyFrom(loader.command(task_id))
+        request.companions.extend(companions_of(view, loader, {part.volume}))
+        await self._stage(node_id, request, [])
+        return True
 
     def _group(self, restore_id: str) -> list[BackupSeries]:
         restoring = filter(is_restoring, self.store.snapshot.backup_series.values())
@@ -101,13 +121,16 @@ class RestoreJobs:
         self._check(group)
         phase = group[0].restore.phase
         if phase == BackupRestore.PHASE_STOPPING:
-            for series in group:
-                why = f"The tasks that have {series.restore.volume} do not stop; check their node."
-                await self._until(group, partial(_is_released, series.restore), why)
+            await self._until(group, partial(awaited_companion, group=group))
+            await self._change(group, partial(note_companions, self.store.snapshot, group))
+            for series in self._group(group[0].restore.id):
+                await self._until(group, partial(_awaited_release, series.restore))
             await self._change(group, _note_copying)
         elif phase == BackupRestore.PHASE_COPYING:
             for series in group:
-                await (self._prove_dump if series.restore.loads else self._copy)(series)
+                if loads_live(series.restore):
+                    await self._prove_dump(series)
+            await self._copy([series for series in group if not loads_live(series.restore)])
             await commit(self.store, self.term, partial(self._place, group[0].restore.id))
         else:
             await self._load(group[0])
@@ -116,18 +139,42 @@ class RestoreJobs:
         for series in group:
             check(self.store.snapshot, series.restore)
 
-    async def _until(self, group: list[BackupSeries], is_met: Callable[[View], object], why_not: str) -> None:
-        deadline, seen = time.monotonic() + _TASK_TIMEOUT_S, None
-        while (view := self.store.snapshot) is seen or not is_met(view):
-            seen = view
+    async def _until(self, group: list[BackupSeries], awaited: Callable[[View], str]) -> None:
+        """Wait until `awaited` names nothing. Meanwhile its sentence is the restore's message."""
+        deadline = time.monotonic() + _TASK_TIMEOUT_S
+        while why := awaited(seen := self.store.snapshot):
             self._check(group)
-            if time.monotonic() > deadline:
-                raise RestoreError(why_not)
-            await asyncio.sleep(_POLL_INTERVAL_S)
+            await self._change(group, partial(_note_message, why))
+            while True:
+                await asyncio.sleep(_POLL_INTERVAL_S)
+                if time.monotonic() > deadline:
+                    raise RestoreError(f"It gave up after {_TASK_TIMEOUT_S / 60:.0f} minutes. {why}")
+                if self.store.snapshot is not seen:
+                    break
 
-    async def _copy(self, series: BackupSeries) -> None:
-        await self._call(series.restore.node_id, "RestoreSnapshot", self._writing(series), series)
-        await self._change([series], _note_written)
+    async def _copy(self, group: list[BackupSeries]) -> None:
+        if group and nodes_stage(self.store.snapshot):
+            await self._stage(group[0].restore.node_id, self._staging(group), group)
+            await self._change(group, _note_written)
+            return
+        for series in group:
+            await self._call(series.restore.node_id, "RestoreSnapshot", self._writing(series), series)
+            await self._change([series], _note_written)
+
+    async def _stage(self, node_id: str, request: StageRestoreRequest, group: list[BackupSeries]) -> None:
+        """Follow the node's work. The swap is committed first, so a restore that was cancelled has changed nothing."""
+        shown = RestoreProgress()
+        with self._line(node_id) as node:
+            async with aclosing(node.answers("StageRestore", request, RestoreProgress)) as answers:
+                while not (progress := await anext(answers)).is_complete:
+                    if progress == shown and shown.is_staged:
+                        continue
+                    self._check(group)
+                    if group and progress != shown:
+                        await self._change(group, partial(_note_progress, progress))
+                        shown = progress
+                    if progress.is_staged and self._group(request.id):
+                        await node.ask("SwapRestored", SwapRestoredRequest(id=request.id), SwapRestoredResponse)
 
     async def _prove_dump(self, series: BackupSeries) -> None:
         """Raise unless the dump is whole, and its service would not start with files that no one has asked for."""
@@ -145,6 +192,8 @@ class RestoreJobs:
     def _place(self, restore_id: str, view: View, changes: ChangeSetBuilder) -> None:
         group = self._group(restore_id)
         self._check(group)
+        for companion in placed_companions(view, group, changes.now):
+            changes.update(companion)
         for series in map(copy_of, group):
             restore = series.restore
             if volume := placed(view, series, new_id(), changes.now):
@@ -154,16 +203,17 @@ class RestoreJobs:
                         changes.follow(task)
             if restore.volume == name_of(series):
                 series.spec.node_id, series.spec.node_name = restore.node_id, view.name_of_node(restore.node_id)
-            if restore.loads:
+            if loads_live(restore):
                 restore.phase, restore.is_written = BackupRestore.PHASE_LOADING, True
             else:
                 end(restore, int(self.wall_s()))
             changes.update(series)
 
     async def _load(self, series: BackupSeries) -> None:
-        why = f"No task became ready to load the dump of {name_of(series)}; check its service."
-        await self._until([series], partial(_load_command, series), why)
+        why = f"Waiting for a healthy task to load the dump of {name_of(series)}."
+        await self._until([series], lambda view: "" if _load_command(series, view) else why)
         if command := _load_command(series, self.store.snapshot):
+            await self._change([series], partial(_note_message, f"Loading the dump of {name_of(series)}."))
             request = self._writing(series)
             request.load.CopyFrom(command)
             await self._call(series.restore.node_id, "RestoreSnapshot", request, series)
@@ -175,6 +225,10 @@ class RestoreJobs:
             sequel = " The service may lack data until you restore again."
         elif restore.is_written:
             sequel = f" The restored files stay on {self.store.snapshot.name_of_node(restore.node_id)}."
+        elif restore.is_swapping:
+            sequel = " The node has either all the old files or all the restored ones."
+        elif restore.is_isolated:
+            sequel = " No data were changed."
         end(restore, int(self.wall_s()), why[: MAX_PROBLEM_LENGTH - len(sequel)] + sequel)
 
     # Nodes and the state
@@ -198,13 +252,38 @@ class RestoreJobs:
         request.volume, request.replace, request.privileged = restore.volume, restore.replace, restore.privileged
         return request
 
+    def _staging(self, group: list[BackupSeries]) -> StageRestoreRequest:
+        view = self.store.snapshot
+        request = StageRestoreRequest(id=group[0].restore.id)
+        task_ids: dict[tuple[str, int], str] = {}  # by service and slot
+        for series in group:
+            part = self._writing(series)
+            if series.restore.is_isolated:
+                loader = loader_of(view, series, series.restore.node_id)
+                if loader is None:
+                    raise RestoreError(f"The service of {part.volume} was changed or removed; restore again.")
+                slot = (loader.task.service_id, loader.task.slot)
+                if slot not in task_ids:
+                    task_ids[slot] = new_id()
+                    request.loaders.append(loader.as_sent(view, task_ids[slot]))
+                part.load.CopyFrom(loader.command(task_ids[slot]))
+            request.parts.append(part)
+            request.companions.extend(series.restore.companions)
+        return request
+
     async def _call(self, node_id: str, method: str, request: Message, *restoring: BackupSeries) -> None:
-        """Return when the node has done it. UnavailableError means that it is worth asking again."""
-        node = NodeLine(self.store.snapshot, self.nodes, node_id)
-        try:
+        """Return when the node has done it."""
+        with self._line(node_id) as node:
             async with aclosing(node.answers(method, request, SnapshotProgress)) as answers:
                 while not (await anext(answers)).is_complete:
                     self._check(list(restoring))
+
+    @contextmanager
+    def _line(self, node_id: str) -> Iterator[NodeLine]:
+        """Explain the failures of calls. UnavailableError means that it is worth asking again."""
+        node = NodeLine(self.store.snapshot, self.nodes, node_id)
+        try:
+            yield node
         except StatusError as error:
             kind = UnavailableError if error.code == grpc.StatusCode.UNAVAILABLE else RestoreError
             raise kind(str(error)) from error
@@ -222,20 +301,33 @@ class RestoreJobs:
 
 def _note_copying(series: BackupSeries) -> None:
     series.restore.phase = BackupRestore.PHASE_COPYING
+    series.restore.message = "Waiting for the node to read the backup."
+
+
+def _note_message(message: str, series: BackupSeries) -> None:
+    series.restore.message = message[:MAX_PROBLEM_LENGTH]
+
+
+def _note_progress(progress: RestoreProgress, series: BackupSeries) -> None:
+    _note_message(progress.activity, series)
+    series.restore.is_swapping = progress.is_staged
+    series.restore.warnings[:] = [warning[:MAX_PROBLEM_LENGTH] for warning in progress.warnings[:MAX_PROBLEMS]]
 
 
 def _note_written(series: BackupSeries) -> None:
     series.restore.is_written = True
 
 
-def _is_released(restore: BackupRestore, view: View) -> bool:
-    """Say whether no task has the data. Without a record none can be stopped, and the node refuses while one runs."""
+def _awaited_release(restore: BackupRestore, view: View) -> str:
+    """Say who may still have the data. Without a record no task can be stopped, and the node refuses while one runs."""
     if not view.node_is_gone(restore.source_node_id) and not is_up(view, restore.source_node_id):
-        return False
-    volume = view.named(VOLUME, restore.volume)
-    if volume is None or not stops_tasks(restore):
-        return True
-    return restore.node_id in volume.stopped_for and not tasks_with(view, restore.volume, restore.node_id)
+        return f"Waiting for {restore.source_node_name} to connect, or to count as down."
+    names = (restore.volume, *restore.companions) if stops_tasks(restore) else ()
+    for name in names:
+        volume = view.named(VOLUME, name)
+        if volume and (restore.node_id not in volume.stopped_for or tasks_with(view, name, restore.node_id)):
+            return f"Waiting for the tasks that have {name} to stop."
+    return ""
 
 
 def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:

@@ -75,9 +75,9 @@ def _watched(view: View) -> tuple[object, ...]:
 
 
 def _next_restores(view: View, running: set[str]) -> set[str]:
-    """Return the restores that have a job. One that waits for its task holds up none: the task may depend on those."""
+    """Return the restores that have a job. One of a dump holds up none: its load may hang, or wait for those."""
     restores = [series.restore for series in view.backup_series.values() if is_restoring(series)]
-    chosen = {restore.id for restore in restores if restore.phase == BackupRestore.PHASE_LOADING}
+    chosen = {restore.id for restore in restores if restore.is_isolated or restore.phase == BackupRestore.PHASE_LOADING}
     copying: dict[str, set[str]] = {}
     for restore in sorted(restores, key=lambda restore: (restore.id not in running, restore.started_s)):
         on_node = copying.setdefault(restore.node_id, set())

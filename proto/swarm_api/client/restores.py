@@ -1,7 +1,8 @@
 """Restores of volumes and data folders from targets, as `client.restores`."""
 
+import math
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_restores_pb2 import (
@@ -17,6 +18,7 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
 
 _POLL_INTERVAL_S = 0.1
+_SPEAK_AFTER_S = 3.0
 _UNKNOWN = "Its outcome is no longer listed; look at the events."
 
 
@@ -34,8 +36,11 @@ class Restores:
         """Start restores, without waiting for them."""
         return self._send(RestoreBackupsRequest(request_id=new_id()), request)
 
-    def wait(self, started: Sequence[PlannedRestore]) -> Iterator[tuple[PlannedRestore, BackupRestore]]:
-        """Yield each restore when it has ended, with its outcome."""
+    def wait(
+        self, started: Sequence[PlannedRestore], on_wait: Callable[[str], object] | None = None
+    ) -> Iterator[tuple[PlannedRestore, BackupRestore]]:
+        """Yield each restore when it has ended, with its outcome. `on_wait` is told once of each slow step."""
+        first_seen: dict[str, float] = {}
         left = {planned.series_id: planned for planned in started}
         while left:
             listed = self._poll()
@@ -45,6 +50,11 @@ class Restores:
                     yield left.pop(series_id), BackupRestore(phase=BackupRestore.PHASE_FAILED, message=_UNKNOWN)
                 elif restore.ended_s:
                     yield left.pop(series_id), restore
+                elif on_wait and restore.message:
+                    now = time.monotonic()
+                    if now > first_seen.setdefault(restore.message, now) + _SPEAK_AFTER_S:
+                        first_seen[restore.message] = math.inf
+                        on_wait(restore.message)
 
     def test(self, volumes: Sequence[str] = ()) -> list[BackupSeries]:
         """Test the latest backups of these volumes, or of all. `test.error` is empty in the series that passed."""

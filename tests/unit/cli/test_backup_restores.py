@@ -8,6 +8,7 @@ import pytest
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import ResticRepository, RestoreSnapshotRequest, SnapshotProgress
+from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.restores import lacks_dump
@@ -35,6 +36,9 @@ class Shop:
         self.core, self.cluster, self.swarm, self.path = cluster.core, cluster, swarm, path
         self.writes, self.running, self.hangs = [], [], False
         self.fails = lambda request: False
+        self.staged = []
+        self.swaps = 0
+        self.swaps_slowly = False
         self.lead()
 
     def lead(self):
@@ -77,16 +81,32 @@ class Shop:
         if method == "IdentifyData":
             yield b""
             return
-        request = RestoreSnapshotRequest.FromString(await anext(requests))
-        if method == "RestoreSnapshot":
-            self.writes.append(request)
+        raw = await anext(requests)
+        if method == "SwapRestored":
+            self.swaps += 1
+            yield b""
+            return
+        if method == "StageRestore":
+            self.staged.append(StageRestoreRequest.FromString(raw))
+            parts, is_test = self.staged[-1].parts, self.staged[-1].is_test
+        else:
+            parts, is_test = [RestoreSnapshotRequest.FromString(raw)], method == "VerifySnapshot"
+        if not is_test:
+            self.writes.extend(parts)
             self.running.append(len(self.cluster.running("shop_db")))
         while self.hangs:
             yield b""
             await asyncio.sleep(0.01)
-        if self.fails(request):
+        if any(map(self.fails, parts)):
             raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "A pack is damaged.")
-        yield SnapshotProgress(is_complete=True).SerializeToString()
+        if method != "StageRestore":
+            yield SnapshotProgress(is_complete=True).SerializeToString()
+            return
+        swaps = self.swaps
+        while not is_test and (self.swaps == swaps or self.swaps_slowly):
+            yield RestoreProgress(is_staged=True).SerializeToString()
+            await asyncio.sleep(0.01)
+        yield RestoreProgress(is_complete=True).SerializeToString()
 
 
 @pytest.fixture
@@ -108,7 +128,8 @@ def test_the_volumes_of_a_lost_node_move_together_or_not_at_all(shop, cluster, s
     assert shop.places() == {shop.old}
     shop.fails = lambda request: False
     assert shop.restore("--from-node", "n2").code == 0
-    assert [write.replace for write in shop.writes] == [False, False, True, False]  # only its own files
+    assert [write.replace for write in shop.writes] == [False] * 4
+    assert shop.swaps == 1
     shop.runs_on(shop.new)
     assert cluster.get(VOLUME, "shop_data").given_up_node_ids == [shop.old]
 
@@ -151,16 +172,77 @@ def test_a_node_that_returns_in_the_middle_keeps_its_newer_data(shop, cluster):
     assert shop.places() == {shop.old}
 
 
-def test_a_dump_is_proved_first_and_a_failed_load_can_be_repeated(shop, cluster):
+def test_no_task_starts_before_a_load_has_succeeded(shop, cluster):
+    shop.start(DUMP)
+    cluster.lose_node("n2")
+    shop.fails = lambda request: request.HasField("load")
+    assert "No data were changed" in shop.restore("--all").err
+    assert (shop.places(), shop.swaps) == ({shop.old}, 0)
+    shop.fails = lambda request: False
+    assert shop.restore("--all").code == 0
+    (loader,) = shop.staged[-1].loaders
+    assert [part.load.task_id for part in shop.staged[-1].parts] == [loader.task.id, ""]
+    assert not loader.task.spec.networks
+    assert "db:127.0.0.1" in loader.task.spec.container.hosts
+    shop.runs_on(shop.new)
+
+
+def test_a_load_holds_the_other_data_of_its_service_and_can_be_cancelled_until_the_swap(shop, cluster, swarm):
+    shop.start(DUMP)
+    shop.hangs = True
+    shop.restore("shop_data", "-d")
+    until(lambda: shop.staged)
+    assert (shop.staged[0].companions, shop.running) == (["shop_logs"], [0])
+    assert "restore of shop_logs is under way" in swarm("volume", "move", "shop_logs", "n3").err
+    assert "Cancelled" in swarm("backups", "cancel", "shop_data").out
+    shop.hangs = False
+    shop.runs_on(shop.old)
+    assert shop.swaps == 0
+    shop.swaps_slowly = True
+    shop.restore("shop_data", "-d")
+    until(lambda: shop.swaps)
+    assert "too late" in swarm("backups", "cancel", "shop_data").out
+    shop.swaps_slowly = False
+    shop.runs_on(shop.old)
+    assert shop.series.restore.phase == shop.series.restore.PHASE_DONE
+
+
+def test_a_load_names_the_lost_data_that_it_waits_for(shop, cluster, swarm):
+    shop.start(DUMP)
+    cluster.lose_node("n2")
+    shop.restore("shop_data", "-d")
+    until(lambda: "The load needs shop_logs" in shop.series.restore.message)
+    advice = shop.series.restore.message.split("'")[1]
+    assert swarm(*advice.split()[1:]).code == 0
+    shop.runs_on(shop.new)
+    assert shop.places() == {shop.new}
+
+
+@pytest.mark.parametrize(
+    ("load", "is_live"),
+    [("psql -h other", True), ("psql pg://u:p@other/x", True), ("psql -U other -h db pg://other:p@db/x", False)],
+)
+def test_only_the_client_of_another_service_loads_into_its_running_task(shop, swarm, load, is_live):
+    shop.start(f"{{dump: dump, load: '{load}'}}")
+    shop.path.write_text(shop.path.read_text().replace("services:", "services:\n  other: {image: db}"))
+    assert swarm("stack", "deploy", "-d", "-c", str(shop.path), "shop").code == 0
+    assert ("clients can reach it" in shop.restore("shop_data").err) == is_live
+    assert shop.running == [int(is_live)]
+    assert ("has loaded its dump" in swarm("backups", "test", "shop_data").out) != is_live
+
+
+def test_a_dump_for_a_running_task_is_proved_first_and_a_failed_load_can_be_repeated(shop, cluster):
     shop.start(DUMP)
     cluster.lose_node("n2")
     shop.fails = lambda request: request.snapshot.is_dump
-    assert (shop.restore("--all").code, shop.places()) == (1, {shop.old})
+    assert (shop.restore("--all", "--live").code, shop.places()) == (1, {shop.old})
     shop.fails = lambda request: request.HasField("load")
-    assert "may lack data" in shop.restore("--from-node", "n2").err
+    assert "may lack data" in shop.restore("--from-node", "n2", "--live").err
+    assert lacks_dump(shop.series)
+    assert "No data were changed" in shop.restore("--from-node", "n2").err
     assert lacks_dump(shop.series)
     shop.fails = lambda request: False
-    assert shop.restore("--from-node", "n2").code == 0
+    assert shop.restore("--from-node", "n2", "--live").code == 0
     (task,), load = cluster.running("shop_db"), shop.writes[-1].load
     assert (task.node_id, load.task_id, load.command) == (shop.new, task.id, ["load"])
 

@@ -10,8 +10,8 @@ Theory of operation
 
 import asyncio
 import tempfile
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AsyncExitStack, closing, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -45,6 +45,8 @@ T = TypeVar("T")
 
 _PROGRESS_INTERVAL_S = 0.25
 _RETRY_INTERVAL_S = 1.0
+_NEEDS_MORE = "If it needs a network, or writes to shared storage, restore with --live."
+_NEEDS_NO_SWAP = "With --live, the running task loads the dump instead."
 
 
 @dataclass
@@ -179,8 +181,9 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                     else:
                         restore.folders[name] = await stack.enter_async_context(self._folder_to_restore(name))
             except RefusedError:
-                if name in restore.parts:
-                    raise
+                if part := restore.parts.get(name):
+                    with _with_advice(_NEEDS_NO_SWAP if part.HasField("load") else ""):
+                        raise
 
     async def _fetched_dump(self, part: RestoreSnapshotRequest, stack: AsyncExitStack) -> IO[bytes]:
         disk = await self._volumes_folder()
@@ -201,7 +204,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 with explained(name, "written"):
                     await self._fill_scratch(restore, name, scratches)
             for loading in restore.loadings:
-                await self._load_into(scratches, loading)
+                with _with_advice("" if restore.request.is_test else _NEEDS_MORE):
+                    await self._load_into(scratches, loading)
             if not restore.request.is_test:
                 await self._swap(restore, scratches, journal)
         finally:
@@ -258,6 +262,14 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             for scratch in kept.values():
                 scratch.note.unlink()
                 sync_folder(scratch.note.parent)
+
+
+@contextmanager
+def _with_advice(advice: str) -> Iterator[None]:
+    try:
+        yield
+    except RefusedError as error:
+        raise RefusedError(f"{error} {advice}".strip()) from error
 
 
 def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:

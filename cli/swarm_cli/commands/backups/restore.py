@@ -28,6 +28,7 @@ from swarm_cli.session import current
 @click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")
 @click.option("--node", metavar="NODE", help="Node that gets the data (default: one that suits their services).")
 @click.option("--force", is_flag=True, help="Overwrite files on that node that the cluster does not know.")
+@click.option("--live", is_flag=True, help="Load dumps into the running tasks, for a load that needs their networks.")
 @click.option("--dry-run", is_flag=True, help="Only show what would be restored.")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait for the restores.")
 @yes_option
@@ -53,14 +54,18 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     request.confirmed_nodes.update({planned.series_id: planned.node_name for planned in plan.restores})
     started = restores.start(request)
     errors = list(started.refusals)
+    remarks: list[str] = []
     if detach:
         echo("Started; 'swarm-cli backups ls' shows how it goes.")
     else:
-        for planned, ended in restores.wait(started.restores):
+        for planned, ended in restores.wait(started.restores, lambda step: echo(step, err=True)):
             if ended.phase == ended.PHASE_DONE:
                 echo(f"Restored {planned.volume} on {planned.node_name}.")
+                remarks.extend(ended.warnings)
             else:
                 errors.append(f"The restore of {planned.volume} failed. {ended.message}")
+    for remark in dict.fromkeys(remarks):
+        warn(remark)
     if errors:
         raise CliError("\n".join(errors))
 
@@ -77,7 +82,7 @@ def _describe(planned: PlannedRestore) -> str:
 def verify(volumes: tuple[str, ...]) -> None:
     """Check that the latest backups can be restored.
 
-    A node reads each one whole, as for a restore, and writes nothing.
+    A node reads each one whole, and loads a dump into a throwaway container without network.
     """
     errors = []
     for series in current().client.restores.test(volumes):
@@ -86,5 +91,7 @@ def verify(volumes: tuple[str, ...]) -> None:
             errors.append(f"{subject} failed its test. {series.test.error}")
         else:
             echo(f"{subject} is whole.")
+            if series.test.was_loaded:
+                echo("A throwaway container has loaded its dump.")
     if errors:
         raise CliError("\n".join(errors))

@@ -18,7 +18,7 @@ def work_ids(series: BackupSeries, name: str) -> Iterator[str]:
     """Yield the ids of the series' work that reads or writes the data of this name."""
     if name == name_of(series):
         yield from filter(None, (job_id(series), series.test.id))
-    if is_restoring(series) and name in (name_of(series), series.restore.volume):
+    if is_restoring(series) and name in (name_of(series), series.restore.volume, *series.restore.companions):
         yield series.restore.id
 
 
@@ -29,7 +29,9 @@ def cancel(series: BackupSeries, ids: Collection[str], now_s: int) -> list[str]:
         fail(series, CANCELLED, now_s)
         series.last.failures = 0  # a retry would begin it again in a minute
         effects.append(f"Cancelled the backup of {name_of(series)} on {series.spec.node_name}.")
-    if is_restoring(series) and series.restore.id in ids:
+    if is_restoring(series) and series.restore.id in ids and series.restore.is_swapping:
+        effects.append(f"It is too late to cancel the restore of {series.restore.volume}: it is about to end.")
+    elif is_restoring(series) and series.restore.id in ids:
         end(series.restore, now_s, CANCELLED)
         effects.append(f"Cancelled the restore of {series.restore.volume}.")
     if series.test.id in ids:

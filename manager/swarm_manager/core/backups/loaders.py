@@ -5,19 +5,18 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.node_backups_pb2 import TaskCommand
 from swarm_api.node_claims import machine_hostname
 from swarm_api.node_restores_pb2 import DumpLoader
-from swarm_api.objects_pb2 import Node, Service, Task, Volume
+from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.releases import Release, cluster_version
-from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
-from swarm_api.states import has_options
 
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
@@ -59,6 +58,11 @@ def nodes_stage(view: View) -> bool:
     return cluster_version(view.cluster) >= Release(0, 4)
 
 
+def loads_live(restore: BackupRestore) -> bool:
+    """Say whether a dump goes into the running task."""
+    return restore.loads and not restore.is_isolated
+
+
 def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
     """Return the loader of the series' dumps; None if no service has a `load` that works without network."""
     covered = next((found for found in covered_copies(view) if found.series and found.series.id == series.id), None)
@@ -78,16 +82,6 @@ def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
     if name_of(covered.volume) not in written or _calls_other_service(view, service, policy):
         return None
     return Loader(task, policy, written)
-
-
-def companions(view: View, loader: Loader, restored: set[str]) -> Iterator[str]:
-    """Yield the other data of which the loader gets a copy. It can only read those that other nodes may share."""
-    with_options = {mount.source for mount in loader.task.spec.container.mounts if mount.volume_driver_opts}
-    for name in sorted(loader.written - restored - with_options):
-        volume = view.named(VOLUME, name) or Volume()
-        is_own = not name.startswith("/") or copy_on(volume, loader.task.node_id) is not None
-        if is_own and not has_options(volume) and not any(is_below(other, name) for other in restored):
-            yield name
 
 
 def loading_specs(view: View, node_id: str) -> Iterator[TaskSpec]:
@@ -131,6 +125,8 @@ def _names(service: Service) -> set[str]:
 def _calls_other_service(view: View, service: Service, policy: BackupPolicy) -> bool:
     """Say whether the load is seen to be the client of another service, as `psql -h db` is in a helper of `db`."""
     spec = admitted_spec(service).task
+    if policy.database:
+        return False
     if shared_service(spec):
         return True
     env = {name: value for name, _, value in (entry.partition("=") for entry in spec.container.env)}

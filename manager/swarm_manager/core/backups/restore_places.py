@@ -8,6 +8,7 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import NODE_STATE_READY
 
+from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
@@ -108,7 +109,7 @@ def left_files(covered: Covered) -> bool:
         return False
     restore = covered.series.restore
     is_same = restore.was_lost and restore.source_node_id == covered.copy.node_id
-    return is_same and restore.phase == restore.PHASE_FAILED and restore.is_written and not restore.loads
+    return is_same and restore.phase == restore.PHASE_FAILED and restore.is_written and not loads_live(restore)
 
 
 def misfits(view: View, group: Sequence[Covered], node_id: str) -> Iterator[str]:

@@ -7,7 +7,9 @@ Theory of operation
     all files and has read each dump. Until then the tasks wait for the old copies, which win if they come back: they
     are newer than any backup. From then on these are given up, and stay on their disk.
 
-    A dump needs its service running. So its copy begins empty, and the dump is loaded once the task is healthy.
+    The node loads a dump while COPYING, in a container that no client reaches (`loaders.py`), so its result is files
+    like any other. LOADING is for a load that needs the running task, and for nodes of an earlier release: the copy
+    then begins empty or stays as it is, and gets the dump once the task is healthy.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,6 +26,7 @@ from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
+from swarm_manager.core.backups.loaders import loader_for, loads_live
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
 from swarm_manager.core.orchestrate.lost_copies import restored
@@ -75,14 +78,18 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
         raise RestoreError(f"{name} is on {place_of(view, copy)}; restore it there, or under a new name.")
     restore = series.restore
     has_own_files = left_files(covered) and restore.node_id == asked.node_id
+    follows_failed_load = lacks_dump(series)
     restore.CopyFrom(asked)
+    restore.follows_failed_load = follows_failed_load
+    restore.message = "Waiting for its turn."
     restore.epoch = view.cluster.restoration.epoch if view.cluster else 0
     restore.phase, restore.snapshot_id, restore.volume = BackupRestore.PHASE_STOPPING, record.snapshot_id, name
     restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
     restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
     restore.loads = record.is_dump and name == name_of(series)
-    restore.is_written = has_own_files and not restore.loads
-    if restore.loads:
+    restore.is_isolated = restore.loads and not asked.live and loader_for(view, covered, asked.node_id) is not None
+    restore.is_written = has_own_files and not loads_live(restore)
+    if loads_live(restore):
         _require_loader(view, covered)
     check(view, restore)
     return series
@@ -103,6 +110,8 @@ def _require_loader(view: View, covered: Covered) -> None:
         raise RestoreError(
             f"{subject}; deploy its service with 'load' in x-backup, or restore it under a new name to get the file."
         )
+    if covered.policy.database:
+        raise RestoreError(f"{subject} that replaces the whole database, so no running task can load it.")
     if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
         raise RestoreError(f"{subject}, which a running task has to load; start the service {covered.service}.")
 
@@ -138,7 +147,7 @@ def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> V
         volume.spec.annotations.name = restore.volume
         volume.spec.annotations.labels.update(series.spec.annotations.labels if is_own else {})
     old = copy_on(volume, restore.source_node_id)
-    if (is_folder(volume) and old is None) or (restore.loads and not restore.was_lost):
+    if (is_folder(volume) and old is None) or (loads_live(restore) and not restore.was_lost):
         return None
     changed = restored(volume, restore.node_id, restore.source_node_id, now)
     note_given_up(view, changed, old)
@@ -147,7 +156,7 @@ def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> V
     copy = next(copy for copy in changed.data if copy.node_id == restore.node_id)
     if is_own and old is None:
         copy.users.extend(series.spec.users)
-    if restore.loads:
+    if loads_live(restore):
         copy.state = Copy.STATE_PLANNED
     return changed
 
@@ -162,12 +171,13 @@ def lacks_dump(series: BackupSeries) -> bool:
     """Say whether a load failed since the latest backup, so that the service may have a part of its data or none."""
     restore = series.restore
     is_latest = all(record.taken_s < restore.ended_s for record in series.records if not record.doubts)
-    return restore.loads and restore.is_written and restore.phase == BackupRestore.PHASE_FAILED and is_latest
+    was_begun = restore.follows_failed_load or (loads_live(restore) and restore.is_written)
+    return was_begun and restore.phase == BackupRestore.PHASE_FAILED and is_latest
 
 
 def stops_tasks(restore: BackupRestore) -> bool:
     """Say whether no task may have the data on the restore's node."""
-    return not restore.loads and restore.phase in (BackupRestore.PHASE_STOPPING, BackupRestore.PHASE_COPYING)
+    return not loads_live(restore) and restore.phase in (BackupRestore.PHASE_STOPPING, BackupRestore.PHASE_COPYING)
 
 
 def nodes_given_up(view: View, now: Timestamp) -> Iterator[Node]:
@@ -185,4 +195,5 @@ def nodes_given_up(view: View, now: Timestamp) -> Iterator[Node]:
 def with_stops(view: View) -> Iterator[Volume]:
     """Yield the volumes that change so that just the data which restores write are closed to tasks."""
     restores = filter(stops_tasks, (series.restore for series in view.backup_series.values()))
-    return stopped_for(view, Work.RESTORE, {(restore.volume, restore.node_id) for restore in restores})
+    copies = {(name, restore.node_id) for restore in restores for name in (restore.volume, *restore.companions)}
+    return stopped_for(view, Work.RESTORE, copies)

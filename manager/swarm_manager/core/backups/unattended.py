@@ -91,6 +91,7 @@ def end_test(series: BackupSeries, now_s: int, why: str = "") -> None:
     series.test.id = ""
     series.test.ended_s = now_s
     series.test.error = why
+    series.test.was_loaded = False
 
 
 def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:

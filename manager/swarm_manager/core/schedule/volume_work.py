@@ -86,7 +86,8 @@ def _works(view: View, volume: Volume, node_ids: Collection[str]) -> Iterator[Wo
         yield Work.REMOVAL
     for series in view.backup_series.values():
         restore = series.restore
-        if is_restoring(series) and restore.volume == name and concerns(restore.node_id, restore.source_node_id):
+        is_written = name == restore.volume or name in restore.companions
+        if is_restoring(series) and is_written and concerns(restore.node_id, restore.source_node_id):
             yield Work.RESTORE
         # A backup on a lost node is about to fail, and must not delay the rescue of its data.
         is_read = series.HasField("run") and not view.node_is_gone(series.spec.node_id)

@@ -6,6 +6,7 @@ from swarm_api.containers_pb2 import NodeUsage
 from swarm_api.images.image_names import digest_of
 from swarm_api.node_backups_pb2 import SnapshotProgress
 from swarm_api.node_doctor_pb2 import ExamineResponse
+from swarm_api.node_restores_pb2 import RestoreProgress
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -67,7 +68,7 @@ class ShopNodes(WholeRepositories):
         elif method.endswith("Volume") and method != "EraseVolume":
             await self._start_disk(node_id)
             answers = self._disks.call(node_id, method, requests)
-        elif method in (*_OF_BACKUPS, *_WITHOUT_RESULT, "Examine", "ReadSnapshot"):
+        elif method in (*_OF_BACKUPS, *_WITHOUT_RESULT, "StageRestore", "Examine", "ReadSnapshot"):
             answers = self._answer(method, requests)
         elif method == "ReadRouteLogs":
             answers = self._logs_and_images(node_id, "ReadNodeLogs", requests)
@@ -85,6 +86,8 @@ class ShopNodes(WholeRepositories):
         elif method == "ReadSnapshot":
             dump = {"path": b"dump", "mode": 0o100600, "size_bytes": 5, "data": b"rows\n"}
             yield ReadBackupResponse(chunk={"parts": [dump], "is_last": True}).SerializeToString()
+        elif method == "StageRestore":
+            yield RestoreProgress(is_complete=True).SerializeToString()
         elif method == "Examine":
             yield ExamineResponse(now={"seconds": int(time.time())}).SerializeToString()
             await anext(requests)

@@ -1,0 +1,95 @@
+"""A node restores several volumes together, with the real restic and real files."""
+
+import asyncio
+import subprocess
+import sys
+from contextlib import aclosing
+
+import pytest
+from swarm_api.node_restores_pb2 import StageRestoreRequest, SwapRestoredRequest
+from swarm_worker.tasks.runtime import EngineError
+from swarm_worker.volumes.swap import undo_swaps
+
+from tests.snapshots import needs_restic
+from tests.unit.worker.test_snapshots import backups, empty  # noqa: F401 - fixtures
+from tests.volume_files import described
+
+_DIES_IN_A_SWAP = """
+import os, sys
+from pathlib import Path
+from swarm_worker.volumes.staging import Staging
+from swarm_worker.volumes.swap import swapped
+
+class Fatal(Staging):
+    def exchange(self):
+        os._exit(9)
+
+root = Path(sys.argv[1])
+with swapped([Staging(root / "a/data", "new"), Fatal(root / "b/data", "new")], root / "swaps/1.json"):
+    pass
+"""
+
+
+async def restore(node, request, *, swaps=True):
+    async with aclosing(node.service.StageRestore(request)) as answers:
+        async for progress in answers:
+            if progress.is_staged and not swaps:
+                return
+            if progress.is_staged:
+                await node.service.SwapRestored(SwapRestoredRequest(id=request.id))
+
+
+@pytest.mark.long
+@needs_restic
+async def test_volumes_are_replaced_together_once_and_only_on_the_leaders_word(backups):  # noqa: F811
+    snapshot, node = await backups.store(), backups.node
+    request = StageRestoreRequest(id="r")
+    for name in "ab":
+        (node.create(name) / "old").touch()
+        request.parts.add(id=name, repository=backups.repository, snapshot=snapshot, volume=name, replace=True)
+
+    def files():
+        return [sorted(path.name for path in node.data(name).parent.rglob("*")) for name in "ab"]
+
+    request.parts[1].snapshot.size_bytes += 512
+    with pytest.raises(EngineError, match="damaged"):
+        await restore(node, request)
+    assert files() == [["_data", "old"]] * 2
+
+    request.parts[1].snapshot.CopyFrom(snapshot)
+    await restore(node, request, swaps=False)
+    async with asyncio.timeout(60), node.service._writing("a"):
+        assert files() == [["_data", "old"]] * 2
+
+    await restore(node, request)
+    assert [described(node.data(name)) for name in "ab"] == [described(backups.data)] * 2
+    (node.data("a") / "newer").touch()
+    await restore(node, request)
+    assert (node.data("a") / "newer").exists()
+
+
+@pytest.mark.long
+@needs_restic
+async def test_a_folder_comes_back_together_with_one_inside_it(backups, tmp_path):  # noqa: F811
+    snapshot, outer = await backups.store(), tmp_path / "outer"
+    request = StageRestoreRequest(id="r")
+    for folder in (outer / "inner", outer):
+        request.parts.add(id="r", repository=backups.repository, snapshot=snapshot, volume=str(folder))
+    await restore(backups.node, request)
+    assert described(outer / "inner") == described(backups.data)
+    assert {path.name for path in outer.iterdir()} == {"inner", *(path.name for path in backups.data.iterdir())}
+
+
+def test_the_next_worker_takes_back_half_a_swap(tmp_path):
+    for name in "ab":
+        (tmp_path / name / "data/old").mkdir(parents=True)
+        (tmp_path / name / "new/files/restored").mkdir(parents=True)
+
+    def in_place():
+        return [path.name for path in sorted(tmp_path.glob("*/data/*"))]
+
+    subprocess.run([sys.executable, "-c", _DIES_IN_A_SWAP, tmp_path], check=False)
+    assert in_place() == ["restored", "old"]
+    for _ in range(2):
+        assert undo_swaps(tmp_path / "swaps")
+        assert in_place() == ["old", "old"]
