@@ -62,10 +62,9 @@ services:
 volumes:
   data:
     x-backup:
+      database: postgres
       schedule: "@hourly"
       keep: {last: 24, daily: 7}
-      dump: pg_dump --format=custom --compress=0
-      load: pg_restore --clean --if-exists -1 -d postgres
 
 configs:
   receipts: {file: receipts.conf}

@@ -18,6 +18,7 @@ NEW_FEATURES: dict[str, str] = {
     "UpdateBackupTargetRequest.check": "Checking a backup target",
     "UpdateBackupTargetRequest.repair": "Checking a backup target",
     "AcceptBackupRequest": "Accepting a doubtful backup",
+    "BackupPolicy.database": "Naming a database in x-backup",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",
     "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",
     "ReadBackupRequest": "Reading single files of a backup",

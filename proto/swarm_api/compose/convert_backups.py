@@ -8,7 +8,7 @@ from swarm_api.compose.load import Project
 from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.section import Section, Warnings, scalar_text
 from swarm_api.compose.volumes import Volume, long_volumes
-from swarm_api.spec.backups import COMMANDS, commands_of
+from swarm_api.spec.backups import COMMANDS, runs_commands
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.syntax.quantities import parse_bool, parse_duration
 from swarm_api.syntax.retention import parse_retention
@@ -16,7 +16,16 @@ from swarm_api.text.enums import parse_choice
 from swarm_api.text.similar_names import closest
 
 BACKUP_KEY = "x-backup"
-_KEYS = ("target", "schedule", "timezone", "keep", "consistency", "test", "restore_after", "timeout", *COMMANDS)
+_TELLING_KEYS = ("target", "schedule", "timezone", "keep", "consistency", "test", "restore_after", "timeout", *COMMANDS)
+_KEYS = (*_TELLING_KEYS, "database")  # other tools have a key `database` too, so only its value tells
+_DATABASES = {
+    "postgres": BackupPolicy.DATABASE_POSTGRES,
+    "postgresql": BackupPolicy.DATABASE_POSTGRES,
+    "mysql": BackupPolicy.DATABASE_MYSQL,
+    "mariadb": BackupPolicy.DATABASE_MYSQL,
+    "redis": BackupPolicy.DATABASE_REDIS,
+    "valkey": BackupPolicy.DATABASE_REDIS,
+}
 
 
 def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, warnings: Warnings) -> None:
@@ -32,17 +41,21 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
     if _is_for_another_tool(holder.get(BACKUP_KEY)):
         warnings.add(
             (*holder.position, BACKUP_KEY),
-            "is ignored and makes no backup: for one, write true, or a mapping such as {schedule: '@daily'}.",
+            "is ignored and makes no backup: for one, write true, postgres, mysql, redis, or a mapping such as "
+            "{schedule: '@daily'}.",
         )
         return
     path = str(volume.keys.get("target", ""))
-    if not isinstance(holder.get(BACKUP_KEY), dict):
+    if isinstance(holder.get(BACKUP_KEY), dict):
+        section = holder.section(BACKUP_KEY)
+    elif _is_database(holder.get(BACKUP_KEY)):
+        section = Section({"database": holder.get(BACKUP_KEY)}, (*holder.position, BACKUP_KEY), warnings)
+    else:
         spec.backups.add(path=path, policy=BackupPolicy(disabled=not holder.parse(BACKUP_KEY, _switch)))
         return
-    section = holder.section(BACKUP_KEY)
     runner = section.parse("service", _text) if is_shared else short
     policy = _policy(section)
-    if is_shared and (runner or commands_of(policy)):
+    if is_shared and (runner or runs_commands(policy)):
         users = _services_with(project, source)
         if runner not in users and (runner or len(users) > 1):
             raise section.error(f"set 'service' to the one that runs its commands: {', '.join(users[:10])}")
@@ -53,9 +66,12 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
 
 def _is_for_another_tool(value: Any) -> bool:
     """Tell whether the value is nothing like a policy: any tool may use a key that begins with `x-`."""
+    word = value.get("database") if isinstance(value, dict) else value
+    if _is_database(word):
+        return False
     if isinstance(value, dict):
         keys = [key for key in map(str, value) if not key.startswith("x-")]
-        return bool(keys) and not any(key in (*_KEYS, "service") or closest(key, _KEYS) for key in keys)
+        return bool(keys) and not any(key in (*_TELLING_KEYS, "service") or closest(key, _TELLING_KEYS) for key in keys)
     try:
         _switch(value)
     except ValueError:
@@ -65,6 +81,7 @@ def _is_for_another_tool(value: Any) -> bool:
 
 def _policy(section: Section) -> BackupPolicy:
     policy = BackupPolicy(
+        database=section.parse("database", _database),
         target=section.parse("target", _text) or "",
         schedule=section.parse("schedule", _text) or "",
         time_zone=section.parse("timezone", _text) or "",
@@ -98,6 +115,19 @@ def _text(value: Any) -> str:
     if value is None or isinstance(value, dict | list):
         raise ValueError("it must be a text")
     return scalar_text(value)
+
+
+def _is_database(value: Any) -> bool:
+    return isinstance(value, str) and value.lower() in _DATABASES
+
+
+def _database(value: Any) -> "BackupPolicy.Database.ValueType":
+    word = _text(value).lower()
+    if word not in _DATABASES:
+        raise ValueError(
+            f"{word[:50]!r} is no known kind of database; write postgres, mysql or redis, or use 'dump' and 'load'"
+        )
+    return _DATABASES[word]
 
 
 def _switch(value: Any) -> bool:

@@ -23,6 +23,11 @@ def commands_of(policy: BackupPolicy) -> dict[str, Hook]:
     return {field.name: value for field, value in policy.ListFields() if field.name in COMMANDS}
 
 
+def runs_commands(policy: BackupPolicy) -> bool:
+    """Say whether a backup runs commands in a task: the policy's own, or those of its database."""
+    return bool(policy.database or commands_of(policy))
+
+
 def without_commands(policy: BackupPolicy) -> BackupPolicy:
     """Return a copy of the policy that has no commands."""
     return BackupPolicy(**{field.name: value for field, value in policy.ListFields() if field.name not in COMMANDS})
@@ -43,7 +48,7 @@ def service_backup_problems(spec: ServiceSpec) -> Iterator[str]:
 def default_backup_problems(spec: ClusterSpec) -> Iterator[str]:
     """Yield a sentence for each fault in the cluster's policy."""
     policy = spec.backup
-    if commands_of(policy) or policy.consistency or policy.disabled or policy.HasField("restore_after"):
+    if runs_commands(policy) or policy.consistency or policy.disabled or policy.HasField("restore_after"):
         yield "The default backup takes only a target, schedules, retention and a timeout; put the rest in x-backup."
     yield from _problems("The default backup", policy)
 
@@ -70,7 +75,11 @@ def _problems(subject: str, policy: BackupPolicy) -> Iterator[str]:
     for key, hook in commands.items():
         if not any(hook.command) or hook != Hook(command=hook.command):
             yield f"{subject} needs a command as {key!r}, and nothing else: it runs as the container's user."
-    if "load" in commands and "dump" not in commands:
+    if policy.database not in BackupPolicy.Database.values():
+        yield f"{subject} has an unknown database; use postgres, mysql or redis."
+    elif policy.database and (policy.consistency or commands.keys() & {"dump", "load"}):
+        yield f"{subject} names a database, which has its own commands; drop 'dump', 'load' and 'consistency'."
+    elif "load" in commands and "dump" not in commands:
         yield f"{subject} has 'load' but nothing to load; add 'dump'."
     if policy.consistency not in BackupPolicy.Consistency.values():
         yield f"{subject} has an unknown consistency; use live, pause or stop."

@@ -135,7 +135,8 @@ def _failure(what: str, end: ProcessEnd, last_words: bytes) -> RefusedError:
 
 
 async def _requests(command: TaskCommand, inputs: AsyncIterator[bytes] | None) -> AsyncIterator[ExecRequest]:
-    yield ExecRequest(start=ExecStart(task_id=command.task_id, command=command.command, stdin=inputs is not None))
+    start = ExecStart(task_id=command.task_id, command=command.command, env=command.env, stdin=inputs is not None)
+    yield ExecRequest(start=start)
     if inputs is not None:
         async for data in inputs:
             yield ExecRequest(input=ProcessInput(stdin=data))

@@ -10,13 +10,14 @@ from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
-from swarm_api.spec.backups import DEFAULT_POLICY, commands_of
+from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
+from swarm_manager.core.backups.databases import with_recipe
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
@@ -53,14 +54,14 @@ def covered_copies(view: View) -> list[Covered]:
 
 
 def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
-    """Fill in what a policy leaves unset from the cluster's policy, and then from the built-in one."""
+    """Fill in what a policy leaves unset from the cluster's policy, the built-in one and its database's recipe."""
     inherited = view.cluster.spec.backup if view.cluster else BackupPolicy()
     policy = BackupPolicy()
     for layer in (DEFAULT_POLICY, inherited, own):
         if layer.HasField("keep"):
             policy.ClearField("keep")
         policy.MergeFrom(layer)
-    return policy
+    return with_recipe(policy)
 
 
 def target_of(view: View, policy: BackupPolicy) -> BackupTarget | None:
@@ -126,7 +127,7 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
     ]
     if stated:
         # Of services that disagree, the one that takes the most care decides.
-        name, own = min(stated, key=lambda pair: (pair[1].disabled, not commands_of(pair[1]), -pair[1].consistency))
+        name, own = min(stated, key=lambda pair: (pair[1].disabled, not runs_commands(pair[1]), -pair[1].consistency))
         return Covered(volume, copy, None if own.disabled else with_defaults(view, own), name, series, own.disabled)
     if is_folder(volume) and (copy.path_kind == PATH_KIND_FILE or all(mount.read_only for _, mount in mounts)):
         return None

@@ -11,6 +11,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.runs import obstacles, tasks_with
 from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
@@ -58,6 +59,7 @@ def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
             command = TaskCommand(task_id=task.id, command=commands[key].command)
             if key == "dump":
                 request.dump.CopyFrom(command)
+                request.dump.env.extend(recipe_env(run.policy, task.spec.container))
             else:
                 getattr(request, key).append(command)
     return request

@@ -1,0 +1,75 @@
+"""The commands that the word for a database stands for.
+
+A service stores only the word, so a corrected recipe reaches it without a deploy.
+"""
+
+import re
+import shlex
+from collections.abc import Iterator
+from itertools import pairwise
+
+from swarm_api.specs_pb2 import BackupPolicy, ContainerSpec
+
+from swarm_manager.core.backups import recipes
+
+_RECIPES = {
+    BackupPolicy.DATABASE_POSTGRES: recipes.POSTGRES,
+    BackupPolicy.DATABASE_MYSQL: recipes.MYSQL,
+    BackupPolicy.DATABASE_REDIS: recipes.REDIS,
+}
+_DUMP_WAIT_S = 60
+_LOAD_WAIT_S = 600  # the image may have to set up a new database first
+
+_REDIS_OPTIONS = ("--requirepass", "--port", "--unixsocket")
+_REDIS_OPTION_VARIABLES = ("REDIS_ARGS", "VALKEY_EXTRA_FLAGS")
+_SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]{0,5}c[a-z]{0,5}")
+_SUBSTITUTION = r"\$\([^()]*+\)|`[^`]*+`|\\."
+_SHELL_WORD = re.compile(rf"""(?:"(?:{_SUBSTITUTION}|[^"])*+"|'[^']*+'|{_SUBSTITUTION}|[^\s;&|<>\\])++""")
+
+
+def with_recipe(policy: BackupPolicy) -> BackupPolicy:
+    """Return the policy with the `dump` and `load` of its database, if it names one."""
+    script = _RECIPES.get(policy.database)
+    if script is None:
+        return policy
+    expanded = BackupPolicy()
+    expanded.CopyFrom(policy)
+    expanded.dump.command[:] = ["sh", "-euc", f"{script}wait_for_server {_DUMP_WAIT_S}\ndump", "dump"]
+    expanded.load.command[:] = ["sh", "-euc", f"{script}wait_for_server {_LOAD_WAIT_S}\nread_dump", "load"]
+    return expanded
+
+
+def recipe_env(policy: BackupPolicy, container: ContainerSpec) -> list[str]:
+    """Return the variables that the policy's recipe needs besides the container's own.
+
+    Redis overwrites its command line, so nothing in the container can read the password from there.
+    """
+    if policy.database != BackupPolicy.DATABASE_REDIS:
+        return []
+    found = {}
+    for previous, word in pairwise(["", *_shell_words(container)]):
+        if previous in _REDIS_OPTIONS:
+            found[previous.removeprefix("--").upper()] = word
+        elif not previous.startswith("--") and _is_config_file(previous, word):
+            found["CONFIG"] = word
+    return [f"SWARM_REDIS_{name}={word}" for name, word in found.items()]
+
+
+def _is_config_file(previous: str, word: str) -> bool:
+    is_first_argument = previous.endswith(("redis-server", "valkey-server")) and not word.startswith("-")
+    return is_first_argument or word.rstrip("'\"").endswith(".conf")
+
+
+def _shell_words(container: ContainerSpec) -> Iterator[str]:
+    """Yield the server's command line as words for a shell. What no shell reads in the container is quoted."""
+    for previous, argument in pairwise(["", *container.command, *container.args]):
+        if _SHELL_SCRIPT_FLAG.fullmatch(previous):
+            yield from _SHELL_WORD.findall(argument)
+        elif argument.startswith("--") and previous not in _REDIS_OPTIONS:  # Redis takes "--port 1" as one word too
+            yield from map(shlex.quote, argument.split(maxsplit=1))
+        else:
+            yield shlex.quote(argument)
+    for variable in container.env:
+        name, _, value = variable.partition("=")
+        if name in _REDIS_OPTION_VARIABLES:
+            yield from map(shlex.quote, value.split())

@@ -1,0 +1,92 @@
+# What all recipes share. They run in the database's container with `sh -eu`, which may be dash, bash or BusyBox.
+# Each defines `log_in`, `dump` and `load`.
+# The next line tells the worker to leave the script as it is.
+# checks its pipes
+export LC_ALL=C
+REFUSED=2
+END_MARK=end-of-the-dump
+
+fail() {
+    printf '%s\n' "$*" >&2
+    exit 1
+}
+
+# Print the first of these programs that the image has.
+program() {
+    for name; do
+        if command -v "$name"; then return; fi
+    done
+    fail "The image has no $1 in its PATH; check the database in x-backup, or write 'dump' and 'load' there"
+}
+
+# Print the first of these variables that has a value, by itself or in the file that NAME_FILE names.
+setting() {
+    for name; do
+        eval "value=\${$name:-} file=\${${name}_FILE:-}"
+        if [ -n "$value" ]; then
+            printf %s "$value"
+            return
+        elif [ -n "$file" ]; then
+            cat "$file"
+            return
+        fi
+    done
+}
+
+# Run `$1 | $2`, and fail if either does: dash has no pipefail.
+pipe() {
+    { ended=$({ { set -e; eval "$1"; echo well >&3; } | { set -e; eval "$2"; } >&4; } 3>&1); } 4>&1
+    [ "$ended" = well ]
+}
+
+# Call `log_in` until it succeeds, for about $1 seconds. It leaves the reason of a failure in $answer.
+# A few refusals are tolerated, because an image sets its passwords while its temporary server runs.
+wait_for_server() {
+    tries=0
+    refusals=0
+    until log_in </dev/null; do
+        [ $? != $REFUSED ] || refusals=$((refusals + 1))
+        tries=$((tries + 1))
+        [ $refusals -lt 5 ] || fail "$answer; $LOGIN_REMEDY"
+        [ $tries -lt "$1" ] || fail "The server did not get ready: $answer"
+        sleep 1
+    done
+}
+
+# An image sets up new data with a temporary server that has no TCP port, and then makes the real one process 1.
+is_real_without_port() {
+    answer="it has no TCP port, like the temporary server of an image"
+    grep -qxE 'postgres|mysqld|mariadbd' /proc/1/comm
+}
+
+# Call `load` with the dump unpacked. $start is the text at its beginning, and `whole_dump` prints all of it.
+# The format is not known, because the service may have had its own dump command earlier.
+read_dump() {
+    start_in_octal=$(dd bs=1 count=2048 2>/dev/null | od -An -v -to1 | tr -d '\n' | tr ' ' '\\')
+    start=$(printf "$start_in_octal" | tr -d '\000')
+    case $start_in_octal in
+    '\037\213'*) pipe whole_dump "pipe 'gzip -dc' read_dump" ;;
+    '\050\265\057\375'*) pipe whole_dump "pipe 'zstd -dc' read_dump" ;;
+    '\375\067\172\130\132'*) pipe whole_dump "pipe 'xz -dc' read_dump" ;;
+    '\102\132\150'*) pipe whole_dump "pipe 'bzip2 -dc' read_dump" ;;
+    *) load ;;
+    esac
+}
+
+whole_dump() {
+    printf "$start_in_octal"
+    cat
+}
+
+refuse_format() {
+    fail "The backup is no dump of $1; put the 'dump' and 'load' of its time back into x-backup"
+}
+
+# Send the SQL that $1 prints to the client $2. Clients take a cut script for a whole one, so it must select END_MARK.
+run_to_the_end() {
+    selected=$(pipe "$1" "$2")
+    case $selected in
+    *$END_MARK*) ;;
+    *) fail "The dump is cut short; restore another backup" ;;
+    esac
+}

@@ -1,0 +1,153 @@
+# MySQL and MariaDB. Of the system's own databases the dump has only the rows of the accounts, so a later release of the
+# server can load it too.
+LOGIN_REMEDY="set MYSQL_ROOT_PASSWORD or MARIADB_ROOT_PASSWORD to the password that root has now"
+ALL_DATABASES='-- All databases of the server'
+NEWLINE='
+'
+client=$(program mariadb mysql)
+root_password=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
+is_root_unknown=$(setting MARIADB_RANDOM_ROOT_PASSWORD MYSQL_RANDOM_ROOT_PASSWORD MARIADB_ROOT_PASSWORD_HASH)
+image_user=$(setting MARIADB_USER MYSQL_USER)
+image_password=$(setting MARIADB_PASSWORD MYSQL_PASSWORD)
+
+connected() {
+    tool=$1
+    shift
+    "$tool" --protocol=socket --host=localhost --user="$user" --default-character-set=utf8mb4 \
+        --max-allowed-packet=1G "$@"
+}
+
+sql() {
+    connected "$client" --batch --raw --skip-column-names --binary-mode --comments "$@"
+}
+
+# Print the option $2 if the program $1 has it.
+if_known() {
+    if "$1" --help | grep -q -e "${2%=*}"; then printf %s "$2"; fi
+}
+
+# Where nobody knows root's password, the image's user stands in, with the databases that it may read.
+log_in() {
+    log_in_as root "$root_password" || log_in_as root '' || {
+        [ -n "$is_root_unknown" ] && [ -n "$image_user" ] && log_in_as "$image_user" "$image_password"
+    }
+    case $answer in
+    *has-port*) return 0 ;;
+    *no-port*) is_real_without_port ;;
+    *'Access denied'*)
+        answer="The server refuses the login of $user"
+        return $REFUSED
+        ;;
+    *) return 1 ;;
+    esac
+}
+
+log_in_as() {
+    user=$1
+    export MYSQL_PWD="$2"
+    answer=$(sql -e "SELECT IF(@@skip_networking, 'no-port', 'has-port')" 2>&1)
+}
+
+# Select the expression $1 for each database that is not the system's.
+for_databases() {
+    sql -e "SELECT $1 FROM information_schema.schemata WHERE schema_name NOT LIKE '%lost+found'
+        AND schema_name NOT LIKE '#mysql50#%'
+        AND schema_name NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') ORDER BY 1"
+}
+
+# The first has the passwords.
+account_tables() {
+    sql -e "SELECT table_name FROM information_schema.tables WHERE table_schema = 'mysql' AND table_type = 'BASE TABLE'
+        AND table_name IN ('global_priv', 'user', 'db', 'tables_priv', 'columns_priv', 'procs_priv', 'proxies_priv',
+            'roles_mapping', 'global_grants', 'default_roles', 'role_edges')
+        ORDER BY table_name NOT IN ('global_priv', 'user'), 1"
+}
+
+dump() {
+    dumper=$(program mariadb-dump mysqldump)
+    options="--single-transaction --hex-blob --no-tablespaces $(if_known "$dumper" --set-gtid-purged=OFF)"
+    databases=$(for_databases schema_name)
+    printf '%s\n' "$ALL_DATABASES"
+    if [ "$user" = root ]; then
+        tables=$(account_tables)
+        echo 'USE mysql;'
+        connected "$dumper" $options --skip-comments --no-create-info --complete-insert --replace --skip-triggers \
+            --skip-add-locks --skip-disable-keys mysql $tables
+        echo 'FLUSH PRIVILEGES;'
+    fi
+    if [ -z "$databases" ]; then
+        echo '-- Dump completed'
+        return
+    fi
+    set -f
+    IFS=$NEWLINE
+    set -- $databases
+    unset IFS
+    connected "$dumper" $options --comments --routines --events --databases -- "$@"
+}
+
+load() {
+    case $start in
+    "$ALL_DATABASES"*) prepare=drop_everything ;;
+    *"${NEWLINE}CREATE DATABASE "*) prepare=: ;;
+    *'/*!40'*) prepare=replace_one_database ;;
+    *) refuse_format "MySQL or MariaDB" ;;
+    esac
+    if [ "$user" = root ]; then # until the server's next start; a BLOB has twice its size in a dump
+        sql -e 'SET GLOBAL max_allowed_packet = 1073741824, GLOBAL log_bin_trust_function_creators = 1'
+    fi
+    # A quoted statement may hold the hashes of passwords.
+    run_to_the_end load_script "sql $(if_known "$client" --print-query-on-error=0)"
+}
+
+# These logins stay as they are: the next backup needs root's, and MariaDB's image keeps its health check's in a file.
+load_script() {
+    if [ "$user" = root ]; then
+        tables=$(account_tables)
+        set -- $tables
+        echo "CREATE TEMPORARY TABLE mysql.kept_logins AS SELECT * FROM mysql.$1
+            WHERE user = 'healthcheck' OR (user = 'root' AND host = 'localhost');"
+    fi
+    echo 'SET autocommit = 1, foreign_key_checks = 0;'
+    $prepare
+    pipe whole_dump adapt_dump
+    case $start in
+    "$ALL_DATABASES"* | *'-- Host: '*) ;;
+    *) echo "SELECT '$END_MARK';" ;; # a dump without comments has no last line to look for
+    esac
+    if [ "$user" = root ]; then
+        echo "REPLACE INTO mysql.$1 SELECT * FROM mysql.kept_logins; FLUSH PRIVILEGES;"
+    fi
+}
+
+# A dump drops only what it has, and a migration may have added more.
+drop_everything() {
+    for_databases "CONCAT('DROP DATABASE \`', REPLACE(schema_name, '\`', '\`\`'), '\`;')"
+    case $start in
+    "$ALL_DATABASES${NEWLINE}USE mysql;"*) drop_accounts ;;
+    esac
+}
+
+drop_accounts() {
+    for table in ${tables:-}; do
+        column=user
+        [ "$table" != role_edges ] || column=to_user
+        echo "DELETE FROM mysql.$table WHERE $column NOT IN ('root', 'mariadb.sys') AND $column NOT LIKE 'mysql.%';"
+    done
+}
+
+replace_one_database() {
+    database=$(printf '%s\n' "$start" | sed -n 's/^-- Host: .* Database: //p')
+    [ -n "$database" ] || database=$(setting MARIADB_DATABASE MYSQL_DATABASE)
+    [ -n "$database" ] || fail "The dump names no database; set MYSQL_DATABASE"
+    printf 'DROP DATABASE IF EXISTS `%s`;\nCREATE DATABASE `%s`;\nUSE `%s`;\n' "$database" "$database" "$database"
+}
+
+# Only root may create views, triggers and routines in another's name.
+adapt_dump() {
+    drop_definer='/^(\/\*!5|CREATE DEFINER)/s/DEFINER=`[^`]*`@`[^`]*`//'
+    [ "$user" != root ] || drop_definer=
+    sed -E -e '/^INSERT /b' -e "$drop_definer" -e '/^CREATE DATABASE [^`]*`mysql`/b' \
+        -e 's/^CREATE DATABASE \/\*!32312 IF NOT EXISTS\*\/ ((`[^`]*`)+)/DROP DATABASE IF EXISTS \1; &/' \
+        -e "s/^-- Dump completed.*/SELECT '$END_MARK';/"
+}

@@ -1,0 +1,137 @@
+# PostgreSQL. The dump is that of pg_dumpall, so psql can also load it by hand.
+LOGIN_REMEDY="set POSTGRES_USER and POSTGRES_PASSWORD to those of a superuser"
+psql=$(program psql)
+image_user=$(setting POSTGRES_USER)
+image_password=$(setting POSTGRES_PASSWORD PGPASSWORD)
+client_user=${PGUSER:-}
+client_password=${PGPASSWORD:-$image_password}
+export PGOPTIONS='-c client_min_messages=error -c statement_timeout=0'
+
+# Terse errors quote no statement, which may hold a password's hash.
+sql() {
+    "$psql" --no-psqlrc --no-password -qAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse -d template1 "$@"
+}
+
+log_in() {
+    find_server
+    answer=$(pg_isready -U "${image_user:-postgres}" -d template1 2>&1) || return 1
+    if ! log_in_as "${image_user:-postgres}" "$image_password"; then
+        [ -n "$client_user" ] && log_in_as "$client_user" "$client_password" || return $REFUSED
+    fi
+    addresses=$(sql -c 'SHOW listen_addresses' 2>/dev/null) || return 1
+    [ -n "$addresses" ] || is_real_without_port
+}
+
+# PGHOST may be meant for other services, and the port may be on the command line.
+find_server() {
+    lock=${PGDATA:-}/postmaster.pid
+    [ -r "$lock" ] || return 0
+    PGPORT=$(sed -n 4p "$lock")
+    PGHOST=$(sed -n 5p "$lock")
+    export PGPORT PGHOST="${PGHOST:-127.0.0.1}"
+    unset PGHOSTADDR
+}
+
+log_in_as() {
+    export PGUSER="$1" PGPASSWORD="$2"
+    answer=$(sql -c 'SHOW is_superuser' 2>&1) || return 1
+    case $answer in *on) return 0 ;; esac
+    answer="$1 is no superuser"
+    return 1
+}
+
+dump() {
+    exec pg_dumpall --no-password --clean --if-exists
+}
+
+# Only the text up to the first object's heading tells the format: a row may hold anything.
+load() {
+    case ${start%%; Schema: *} in
+    PGDMP* | toc.dat*) pipe whole_dump "pipe archive_as_sql read_dump" ;;
+    *'-- PostgreSQL database cluster dump'*)
+        drop_everything
+        run_to_the_end "pipe whole_dump adapt_cluster_dump" "sql -d postgres"
+        ;;
+    *'-- PostgreSQL database dump'*'; Type: DATABASE') run_to_the_end "pipe whole_dump adapt_database_dump" sql ;;
+    *'-- PostgreSQL database dump'*) load_into_default_database ;;
+    *) refuse_format PostgreSQL ;;
+    esac
+}
+
+archive_as_sql() {
+    pg_restore --create --file=-
+    cat >/dev/null
+}
+
+# Leave the server as initdb made it. A dump drops only what it has, and a migration may have added more.
+drop_everything() {
+    sql <<'SQL'
+SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false IS_TEMPLATE false', datname),
+       format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = %s', oid),
+       format('DROP DATABASE %I', datname)
+  FROM pg_database WHERE datname NOT IN ('template0', 'template1') \gexec
+CREATE DATABASE postgres TEMPLATE template0;
+SELECT format('DROP TABLESPACE %I', spcname) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec
+SELECT format(statement, rolname)
+  FROM pg_roles, (VALUES (1, 'REASSIGN OWNED BY %I TO CURRENT_USER'), (2, 'DROP OWNED BY %I'), (3, 'DROP ROLE %I'))
+       AS steps (step, statement)
+ WHERE oid >= 16384 AND rolname <> current_user ORDER BY step, oid DESC \gexec
+ALTER ROLE CURRENT_USER RESET ALL;
+SQL
+}
+
+load_into_default_database() {
+    database=$(setting PGDATABASE POSTGRES_DB)
+    database=${database:-$PGUSER}
+    sql -v name="$database" <<'SQL'
+DROP DATABASE IF EXISTS :"name";
+CREATE DATABASE :"name" TEMPLATE template0;
+SQL
+    run_to_the_end "pipe whole_dump adapt_database_dump" 'sql -d "$database"'
+}
+
+# Parts of the sed scripts below. ENSURE_ROLE is a replacement that creates the role \1 unless it exists.
+SKIP_ROWS='/^COPY .* FROM stdin;$/,/^\\\.$/b'
+ENSURE_ROLE='DO $do$BEGIN EXECUTE $$CREATE ROLE \1$$; EXCEPTION WHEN duplicate_object OR reserved_name THEN END$do$;'
+ROLE_NAME='([a-z0-9_]+|"[^"$]+")'
+
+# Passwords are held back until the end, because psql logs in again for each database.
+adapt_cluster_dump() {
+    sed -E "$SKIP_ROWS
+        1,/^-- PostgreSQL database dump\$/ {
+            /^DROP (DATABASE|ROLE|TABLESPACE) /d
+            s/^CREATE ROLE $ROLE_NAME;\$/$ENSURE_ROLE/
+            /^ALTER ROLE .* WITH .* PASSWORD '/ {
+                H
+                s/ PASSWORD '[^']*'//
+            }
+        }
+        /^-- PostgreSQL database cluster dump complete\$/ {
+            s/.*/SET default_transaction_read_only = off; SELECT '$END_MARK';/
+            G
+        }"
+}
+
+# The dump of one database has no roles. Those that it names and the server lacks are created, and cannot log in.
+# The hold space has the heading of the current object, so that the text of a function is never changed.
+adapt_database_dump() {
+    sed -E "$SKIP_ROWS
+        1,/^-- (Data for )?Name: / {
+            /^(DROP|ALTER) /d
+        }
+        s/^-- PostgreSQL database dump complete\$/SELECT '$END_MARK';/
+        /^-- Name: /h
+        /^-- Name: .*; Owner: [^-\"\$][^\"\$;]*\$/ {
+            s/.*; Owner: (.*)/\"\\1\"/
+            s/(.*)/$ENSURE_ROLE/
+            b
+        }
+        x
+        /; Type: (DATABASE|POLICY|ACL|DEFAULT ACL);/! {
+            x
+            b
+        }
+        x
+        s/^CREATE DATABASE (.*) WITH TEMPLATE = template0 /DROP DATABASE IF EXISTS \\1; &/
+        s/^[A-Z].* TO $ROLE_NAME(;| WITH | USING )/$ENSURE_ROLE &/"
+}

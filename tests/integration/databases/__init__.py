@@ -1,0 +1,1 @@
+"""The recipes of `x-backup`, against real database servers on loopback."""

@@ -1,0 +1,127 @@
+"""`x-backup: postgres` against Debian's PostgreSQL, which asks for a password even on its socket."""
+
+import gzip
+import signal
+
+import pytest
+from swarm_api.specs_pb2 import BackupPolicy
+
+from tests.integration.databases.programs import from_debian, libraries
+from tests.integration.databases.server import PASSWORD, Server
+
+SHOP = r"""
+CREATE ROLE reports LOGIN PASSWORD 'theirs';
+CREATE ROLE "Shop Staff" ROLE reports;
+CREATE DATABASE shop;
+ALTER DATABASE postgres SET work_mem = '7MB';
+CREATE DATABASE "an 'odd' one" OWNER reports;
+\c shop
+CREATE TABLE orders (note text PRIMARY KEY);
+INSERT INTO orders VALUES ('é😀'), ('DROP ROLE reports;'), ('-- PostgreSQL database cluster dump complete');
+INSERT INTO orders SELECT generate_series(1, 1000);
+ALTER TABLE orders OWNER TO "Shop Staff";
+GRANT SELECT ON orders TO reports, PUBLIC;
+CREATE POLICY own ON orders TO reports USING (true);
+CREATE FUNCTION open() RETURNS void LANGUAGE sql AS '
+GRANT ALL ON orders TO reports;
+';
+"""
+MIGRATION = r"""
+\c shop
+CREATE TABLE notes (note text REFERENCES orders);
+DELETE FROM orders WHERE note > '2';
+"""
+
+
+class Postgres(Server):
+    database = BackupPolicy.DATABASE_POSTGRES
+    stop_signal = signal.SIGINT
+
+    def __init__(self, shell, password=PASSWORD):
+        root = from_debian("postgresql-15")
+        super().__init__(shell, root.glob("usr/lib/postgresql/15/bin/*"), libraries(root))
+        secret = self.file("password", password)
+        self.env = {
+            "PGDATA": str(self.data),
+            "POSTGRES_USER_FILE": self.file("user", "The Boss"),
+            "POSTGRES_PASSWORD_FILE": secret,
+            "POSTGRES_DB": "shop",
+            "PGHOST": str(self.folder / "meant-for-another-service"),
+        }
+        self.login = {"PGHOST": str(self.folder), "PGPORT": str(self.port), "PGUSER": "The Boss"}
+        self.login["PGPASSWORD"] = PASSWORD
+        self.run("initdb", "-U", "The Boss", "--pwfile", secret, "--auth=md5", "-EUTF8", "--no-sync", self.data)
+
+    def command_line(self):
+        return ["postgres", "-F", "-h", "127.0.0.1", "-p", str(self.port), "-k", self.folder, "--jit=off"]
+
+    def is_ready(self):
+        return not self.run("pg_isready", env=self.login, check=False).returncode
+
+    def sql(self, script):
+        return self.run("psql", "-qAtv", "ON_ERROR_STOP=1", "postgres", stdin=script.encode(), env=self.login).stdout
+
+    def output(self, command):
+        return self.run("sh", "-c", command, env=self.login).stdout
+
+    def content(self, command="pg_dumpall"):
+        return [line for line in self.output(command).splitlines() if b"restrict " not in line]
+
+
+@pytest.fixture(scope="module", params=["dash", pytest.param("busybox", marks=pytest.mark.soak)])
+def shop(request):
+    with Postgres(request.param) as server:
+        server.start()
+        server.sql(SHOP)
+        server.backup = server.dump()
+        yield server
+
+
+def test_a_load_undoes_a_migration(shop):
+    before = shop.content()
+    shop.sql(MIGRATION + "CREATE ROLE later; CREATE DATABASE later OWNER later; ALTER ROLE reports SUPERUSER;")
+    shop.load(shop.backup)
+    assert shop.content() == before
+
+
+def test_a_new_server_with_another_password_gets_everything_after_its_setup(shop):
+    with Postgres("dash", password="another") as new:
+        new.start("-h", "")
+        new.load_during_setup(shop.backup)
+        assert new.content() == shop.content()
+        assert new.sql("\\c shop\nSELECT count(*) FROM orders") == b"1003\n"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "pg_dump --format=custom --compress=0 shop",
+        "pg_dump --clean shop | gzip",
+        pytest.param("pg_dump --format=tar shop", marks=pytest.mark.soak),
+        pytest.param("pg_dump --create shop", marks=pytest.mark.soak),
+        pytest.param("pg_dumpall", marks=pytest.mark.soak),
+        pytest.param("pg_dumpall --clean | gzip", marks=pytest.mark.soak),
+    ],
+)
+def test_the_dump_of_an_earlier_command_loads_after_a_migration_and_without_its_roles(shop, command):
+    before, dump = shop.content("pg_dump shop"), shop.output(command)
+    shop.sql(MIGRATION + 'ALTER ROLE reports RENAME TO one; ALTER ROLE "Shop Staff" RENAME TO two;')
+    shop.load(dump)
+    assert shop.content("pg_dump shop") == before
+    shop.load(shop.backup)
+
+
+def test_a_bad_dump_fails(shop):
+    archive = shop.output("pg_dump --format=custom shop")
+    assert "is no dump of PostgreSQL" in shop.failure("load", gzip.compress(b""))
+    assert "end of file" in shop.failure("load", archive[:-500])
+    assert "cut short" in shop.failure("load", shop.backup[: shop.backup.index(b"\n500\n")])
+    assert "unique index" in shop.failure("load", shop.backup.replace(b"\n500\n", b"\n501\n"))
+    assert "gzip" in shop.failure("load", gzip.compress(shop.backup)[:-8] + bytes(8))
+    shop.load(shop.backup)
+
+
+@pytest.mark.soak
+def test_a_wrong_password_is_explained(shop, monkeypatch):
+    monkeypatch.setitem(shop.env, "POSTGRES_PASSWORD", "hush, wrong")
+    assert "set POSTGRES_USER and POSTGRES_PASSWORD" in shop.failure("dump")
