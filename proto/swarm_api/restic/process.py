@@ -75,6 +75,12 @@ class Process:
         await self.on_thread(self._close_input)
         return await self.on_thread(b"".join, iter(self.read, b""))
 
+    def read_from(self, file: IO[bytes]) -> None:
+        """After `finish`, give a file that restic has written as if it were its output."""
+        self._output.close()
+        self._output = file
+        self.passed_bytes = 0
+
     def end(self) -> None:
         """End restic and the work on its streams.  An interrupt lets it remove its lock.  Blocks."""
         self._child.send_signal(signal.SIGINT)

@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import io
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, cast
@@ -80,6 +81,7 @@ async def test_after_any_failure_the_task_runs_and_nothing_is_stored(db: Databas
     failures = {
         "exit code 3: no table": db.request(dump=db.command("seq 900000; echo no table >&2; exit 3")),
         "it was killed": db.request(dump=db.command("echo half; kill -9 $$")),
+        "exit code 1: cat": db.request(dump=db.command("cat /missing | gzip")),
         "printed nothing": db.request(dump=db.command("true")),
         "pg_dump: not found": db.request(dump=TaskCommand(task_id=db.task.id, command=["pg_dump"])),
         "before the backup did not end": db.request(before=[db.command("sleep 60", 1)]),
@@ -90,6 +92,30 @@ async def test_after_any_failure_the_task_runs_and_nothing_is_stored(db: Databas
             await completed(db.service.StoreSnapshot(request))
     assert await db.output("cat /log") == "after\n" * len(failures)
     assert await Restic(db.repository).snapshots() == []
+
+
+@pytest.mark.parametrize("way", ["exec", "dump"])
+async def test_a_slow_reader_gets_all_output_of_a_command_that_ends_on_full_buffers(db: Database, way: str) -> None:
+    await db.output("head -c 40000000 /dev/zero >/rows")
+    command = db.command("dd if=/rows bs=4096 & sleep 2; grep pos: /proc/$!/fdinfo/0 >/read; kill $!; wait")
+    sizes: list[int] = []
+
+    async def take(data: bytes) -> None:
+        await asyncio.sleep(0 if sizes else 7)
+        sizes.append(len(data))
+
+    if way == "dump":
+        await db.service._dump(command, take)
+    else:
+        async for data in db.service._output("It", command):
+            await take(data)
+    assert sum(sizes) >= int(await db.output("cut -f2 /read")) - 4096
+
+
+async def test_a_slow_load_gets_all_its_input(db: Database) -> None:
+    for size in (100_000, 3_000_000):  # the buffers take all of the first, and its end
+        await db.service._run("It", db.command("sleep 4; cat | wc -c >/count"), stdin=io.BytesIO(bytes(size)))
+        assert int(await db.output("cat /count")) == size
 
 
 async def test_a_pause_ends_with_its_call_or_by_the_next_worker(db: Database) -> None:

@@ -19,6 +19,7 @@ from swarm_api.node_backups_pb2 import (
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic, commit
 from swarm_worker.tasks.runtime import EngineError
+from swarm_worker.volumes.prefetch import MIN_BYTES, fetching
 
 from tests.snapshots import completed, needs_restic, new_repository
 from tests.unit.nodes_with_volumes import Node
@@ -77,6 +78,37 @@ async def test_every_kind_of_file_comes_back_and_only_once(backups: Backups) -> 
         await backups.restore(snapshot, "copy", id="third", replace=True)
     assert (copy / "newer").exists()
     assert list(copy.parent.iterdir()) == [copy]
+
+
+async def test_a_large_snapshot_is_fetched_whole_or_not_at_all(backups: Backups, tmp_path: Path) -> None:
+    async def fetched() -> bytes:
+        async with fetching(request, tmp_path / "data", tmp_path / "notes") as restic:
+            return await restic.finish()
+
+    rows = os.urandom(MIN_BYTES)
+    request = RestoreSnapshotRequest(repository=backups.repository, snapshot=await backups.restic.store("dump", rows))
+    with pytest.raises(ResticError, match="not the file"):
+        await fetched()
+    request.snapshot.is_dump = True
+    assert await fetched() == rows
+    pack = max(backups.target.glob("data/*/*"), key=lambda file: file.stat().st_size)
+    pack.chmod(0o600)
+    with pack.open("r+b") as file:
+        file.write(b"damage")
+    with pytest.raises(ResticError, match="damaged"):
+        await fetched()
+    request.snapshot.id = "12345678"
+    with pytest.raises(ResticError, match="no longer in the target"):
+        await fetched()
+    assert not await asyncio.to_thread(lambda: list(tmp_path.rglob("fetching.*")))
+
+
+async def test_a_restic_that_uploads_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "restic"
+    program.write_text("#!/bin/sh\nfor i in $(seq 25); do printf %200000s >/dev/null; sleep 0.1; done\necho done")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    assert await Restic(ResticRepository(folder=str(tmp_path), password="p"), patience_s=2).run() == b"done\n"
 
 
 async def test_other_data_than_the_clusters_are_refused(backups: Backups, tmp_path: Path) -> None:

@@ -24,7 +24,6 @@ from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
-from swarm_api.restic.repository import Restic
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.volumes_pb2 import VolumeChunk
 
@@ -35,8 +34,9 @@ from swarm_worker.rpc.volumes import explained
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 from swarm_worker.tasks.scratch import Scratch, folder_in, machine_path
 from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
+from swarm_worker.volumes.prefetch import fetching
 from swarm_worker.volumes.reader import read_folder
-from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks
+from swarm_worker.volumes.snapshots import receive_dump, received_chunks
 from swarm_worker.volumes.staging import Staging, clear_noted
 from swarm_worker.volumes.swap import swapped
 from swarm_worker.volumes.writer import refuse_privileged_attributes
@@ -188,7 +188,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
     async def _fetched_dump(self, part: RestoreSnapshotRequest, stack: AsyncExitStack) -> IO[bytes]:
         disk = await self._volumes_folder()
         dump = stack.enter_context(tempfile.TemporaryFile(dir=disk))  # noqa: SIM115 - the stack closes it
-        async with Restic(part.repository).loading(part.snapshot.id, filename(is_dump=True)) as restic:
+        async with fetching(part, disk, self._paths.restores_dir) as restic:
             await restic.on_thread(receive_dump, restic, part.snapshot, dump, disk)
         return dump
 
@@ -223,7 +223,10 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             await _on_thread(scratch.staging.write, VolumeChunk())
         if part is not None and not part.HasField("load"):
             restore.progress.activity = f"Reading the backup of {name}."
-            await (_fetch_files(part, scratch.staging) if inner is None else _fetch_inner_files(part, inner))
+            if inner is None:
+                await _fetch_files(part, scratch.staging, self._paths.restores_dir)
+            else:
+                await _fetch_inner_files(part, inner, self._paths.restores_dir)
         elif inner is None and scratch.present and restore.begins_with_copy(name):
             restore.progress.activity = f"Copying the present files of {name}."
             await _copy(scratch.present, scratch.staging, live=restore.request.is_test)
@@ -289,8 +292,8 @@ def _refuse_other_files(restore: _Restore) -> None:
             raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
 
 
-async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging) -> None:
-    async with Restic(part.repository).loading(part.snapshot.id, filename(is_dump=part.snapshot.is_dump)) as restic:
+async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging, notes: Path) -> None:
+    async with fetching(part, staging.files.parent, notes) as restic:
 
         def write() -> None:
             for chunk in received_chunks(restic, part.snapshot):
@@ -301,10 +304,10 @@ async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging) -> None:
         await restic.on_thread(write)
 
 
-async def _fetch_inner_files(part: RestoreSnapshotRequest, folder: Path) -> None:
+async def _fetch_inner_files(part: RestoreSnapshotRequest, folder: Path, notes: Path) -> None:
     """Replace a folder among the scratch files of another, with which it is then swapped."""
     staging = Staging(folder, new_id())
-    await _fetch_files(part, staging)
+    await _fetch_files(part, staging, notes)
     staging.exchange()
     await _on_thread(staging.clear)
 
