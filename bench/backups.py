@@ -3,9 +3,14 @@
 speed         a volume of --megabytes files of 1 MB of random bytes, new in each of --rounds; then 1 % is rewritten
   Clock       around `swarm-cli backups run` and `backups restore --as`; the repositories exist before
   Peer        `restic backup` of the volume's folder, and `restic restore` with `sync`, on the same host and bucket
+  Memory      the worker's peak during the restore, above what it had before the first round
+stalls        --dumps dumps of 1 byte to 16 MB, half of them about as large as all buffers on their way, from tasks with
+              and without a shell. The target is a folder that stalls for 0 to 8 s; --seed draws sizes and stalls
+  Oracle      plain `restic dump` of each snapshot that the node reports as complete
 dump, pause   --drills rounds of testbed/drill.py with that kind of backup; a blank machine joins after each
 """
 
+import asyncio
 import os
 import shutil
 import sys
@@ -13,19 +18,21 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from bench import stalled_dumps
 from bench.arena import parser
 from bench.figures import Check, Figure, Limit, Report
 from testbed.cluster import Testbed
 from testbed.drill import METHODS, Drill, cluster_with_target
 from testbed.host import Host
+from testbed.images import catalogue
 from testbed.images.catalogue import POSTGRES_IMAGE
 
 _MB = 10**6
-_PARTS = ("speed", *METHODS)
+_PARTS = ("speed", "stalls", *METHODS)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    arguments = parser(__doc__, rounds=3, megabytes=1000, drills=10)
+    arguments = parser(__doc__, rounds=3, megabytes=1000, drills=10, dumps=200, seed=1)
     arguments.add_argument("part", nargs="?", choices=_PARTS, help="default: all")
     options, report = arguments.parse_args(argv), Report("backups")
     parts = [options.part] if options.part else _PARTS
@@ -33,6 +40,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         for part in parts:
             if part == "speed":
                 _speed(report, testbed, options.rounds, options.megabytes)
+            elif part == "stalls":
+                _stalls(report, options.dumps, options.seed)
             else:
                 _drills(report, testbed, part, options.drills)
     report.print()
@@ -51,6 +60,18 @@ def _drills(report: Report, testbed: Testbed, method: str, count: int) -> None:
     report.figures.append(Figure(f"{method}: the command, to the rows", "s", [each.restore_s for each in outcomes]))
 
 
+def _stalls(report: Report, count: int, seed: int) -> None:
+    with Testbed(f"st{os.getpid()}") as testbed:
+        (host,) = testbed.up(1)
+        catalogue.load([host], ["busybox:local"])
+        outcomes = asyncio.run(stalled_dumps.outcomes(host, count, seed))
+    same, different = outcomes.pop(stalled_dumps.SAME, 0), outcomes.pop(stalled_dumps.DIFFERENT, 0)
+    for error, times in outcomes.items():
+        print(f"{times} times: {error}", file=sys.stderr)
+    report.checks.append(Check("no dump counts as good and differs", not different, f"{different} of {count} differ"))
+    report.checks.append(Check("every dump is stored whole", same == count, f"{same} of {count}"))
+
+
 def _speed(report: Report, testbed: Testbed, rounds: int, megabytes: int) -> None:
     swarm, server = cluster_with_target(testbed, 1, ["busybox:local"])
     host, restic = swarm.hosts[0], server.restic("by-hand")
@@ -59,11 +80,15 @@ def _speed(report: Report, testbed: Testbed, rounds: int, megabytes: int) -> Non
     data, back_up = volumes / "data/_data", ["swarm-cli", "backups", "run", "data"]
     host.run(back_up)
     host.run([*restic, "init"])
-    backups, restores, shares = [], [], []
+    backups, restores, shares, memory = [], [], [], []
+    worker = Path(f"/proc/{min(process.pid for process in host.processes() if process.name == 'swarm-worker')}")
+    at_rest_mib = _memory_mib(worker, "VmRSS")
     for number in range(rounds):
         _write(data, range(megabytes))
         backups.append((_timed(host, back_up), _timed(host, [*restic, "backup", data])))
+        (worker / "clear_refs").write_text("5")  # forgets the peak
         ours_s = _timed(host, ["swarm-cli", "backups", "restore", "data", f"--as=copy{number}", "--yes"])
+        memory.append(_memory_mib(worker, "VmHWM") - at_rest_mib)
         peer_s = _timed(host, [*restic, "restore", "latest", "--target", by_hand], ["sync", "-f", by_hand])
         restores.append((ours_s, peer_s))
         host.run(["diff", "-r", data, volumes / f"copy{number}/_data"])
@@ -83,6 +108,11 @@ def _speed(report: Report, testbed: Testbed, rounds: int, megabytes: int) -> Non
     ):
         ours, peer = zip(*pairs, strict=True)
         report.figures.append(Figure(what, unit, ours, peer, "restic", [limit]))
+    report.figures.append(Figure("restore: more memory of the worker", "MiB", memory, limits=[Limit("worst", 50)]))
+
+
+def _memory_mib(process: Path, field: str) -> float:
+    return int((process / "status").read_text().partition(f"{field}:")[2].split()[0]) / 1024
 
 
 def _write(folder: Path, numbers: range) -> None:
