@@ -17,10 +17,10 @@ from tests.programs import needs
 needs_restic = needs("restic")
 
 
-def new_repository(folder: Path) -> ResticRepository:
-    subprocess.run(["restic", "init", "--no-cache", "--repo", folder], input=b"secret", check=True)
-    _weaken_key(folder, b"secret")
-    return ResticRepository(folder=str(folder), password="secret")
+def new_repository(folder: Path, password: str = "secret") -> ResticRepository:
+    subprocess.run(["restic", "init", "--no-cache", "--repo", folder], input=password.encode(), check=True)
+    _weaken_key(folder, password.encode())
+    return ResticRepository(folder=str(folder), password=password)
 
 
 def _weaken_key(folder: Path, password: bytes) -> None:

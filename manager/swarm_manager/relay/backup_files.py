@@ -27,7 +27,7 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
     if b".." in names:
         raise BadRequestError("A path in a backup cannot have '..'; give it from the top of the volume.")
     try:
-        record = record_at(view, series, request.at_s)
+        record = record_at(view, series, request.at_s, request.snapshot_id)
     except RestoreError as error:
         raise RefusedError(str(error)) from error
     for_node = ReadSnapshotRequest(

@@ -14,9 +14,12 @@ from swarm_api.backups_pb2 import (
     RunBackupsResponse,
 )
 from swarm_api.backups_pb2_grpc import BackupsStub
-from swarm_api.client.channel import ManagerConnection
+from swarm_api.client._backup_files import BackupFiles
+from swarm_api.client.channel import ManagerConnection, answers_of
 from swarm_api.client.compat._verdicts import add_verdict
 from swarm_api.ids import new_id
+from swarm_api.volumes_pb2 import ReadBackupRequest
+from swarm_api.volumes_pb2_grpc import VolumesStub
 
 _POLL_INTERVAL_S = 0.2
 
@@ -50,6 +53,11 @@ class Backups:
         """End the backups, restores and test restores of these volumes and folders."""
         request = CancelBackupsRequest(volumes=volumes, request_id=new_id())
         return self._connection.call_on(lambda channel: BackupsStub(channel).CancelBackups, request)
+
+    def read(self, request: ReadBackupRequest) -> BackupFiles:
+        """Return the files at or below one path of a backup; with `without_data`, a list of them."""
+        self._connection.refuse_new_feature(request)
+        return BackupFiles(answers_of(VolumesStub(self._connection.current_channel()).ReadBackup(request)))
 
     def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
         """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""

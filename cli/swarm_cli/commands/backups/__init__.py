@@ -4,6 +4,7 @@ import click
 
 from swarm_cli.commands.backups.accept import accept
 from swarm_cli.commands.backups.cancel import cancel
+from swarm_cli.commands.backups.files import files, get
 from swarm_cli.commands.backups.restore import restore, verify
 from swarm_cli.commands.backups.show import ls
 from swarm_cli.commands.backups.take import default, run
@@ -17,6 +18,8 @@ def backups() -> None:
 backups.add_command(accept)
 backups.add_command(cancel)
 backups.add_command(default)
+backups.add_command(files)
+backups.add_command(get)
 backups.add_command(ls)
 backups.add_command(restore)
 backups.add_command(run)

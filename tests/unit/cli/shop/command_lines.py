@@ -92,6 +92,8 @@ OF_DEPLOYERS = _lines("""
     network inspect shop_default
     network ls
     network rm shop_spare
+    backups files shop_data
+    backups get shop_data dump -
     backups ls
     backups ls shop_data
     backups restore --yes shop_data
