@@ -9,11 +9,11 @@ from testbed.images.catalogue import cache_folder, locked
 from testbed.images.packages import Packages
 
 _FOLDER = cache_folder().with_name("databases")
-_NOT_NEEDED = ("libc6", "libllvm", "libz3", "perl", "libperl")
+_NOT_NEEDED = ("libc6", "libllvm", "libz3")
 
 
-def from_debian(*names):
-    """Return a folder with the files of these packages, and of those that they need."""
+def from_debian(*names, alone=""):
+    """Return a folder with the files of these packages and of those that they need, and of the package `alone`."""
     root = _FOLDER / names[0]
     with locked(_FOLDER):
         if not (root / "complete").exists():
@@ -21,6 +21,9 @@ def from_debian(*names):
             with locked(cache_folder()):
                 files = packages.closure(names)
                 packages.fetch(names)
+            if alone:
+                subprocess.run(["apt-get", "download", "-qq", alone], cwd=_FOLDER, check=True)
+                files[alone] = max(_FOLDER.glob(f"{alone}_*.deb"))
             for name, file in files.items():
                 if not name.startswith(_NOT_NEEDED):
                     subprocess.run(["dpkg-deb", "--extract", file, root], check=True)

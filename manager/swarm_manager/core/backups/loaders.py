@@ -19,6 +19,7 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
 
 from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
 from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
 from swarm_manager.core.releases import admitted_spec
@@ -44,7 +45,8 @@ class Loader:
     def command(self, task_id: str) -> TaskCommand:
         """Return the load."""
         timeout_s = min(self.policy.timeout.seconds, 2**31)
-        return TaskCommand(task_id=task_id, command=self.policy.load.command, timeout_seconds=timeout_s)
+        env = recipe_env(self.policy, self.task.spec.container)
+        return TaskCommand(task_id=task_id, command=self.policy.load.command, env=env, timeout_seconds=timeout_s)
 
     def as_sent(self, view: View, task_id: str) -> DumpLoader:
         """Return it with all that its node needs."""

@@ -143,11 +143,12 @@ replace_one_database() {
     printf 'DROP DATABASE IF EXISTS `%s`;\nCREATE DATABASE `%s`;\nUSE `%s`;\n' "$database" "$database" "$database"
 }
 
-# Only root may create views, triggers and routines in another's name.
+# Only root may create views, triggers and routines in another's name. A used server refuses GTID_PURGED.
 adapt_dump() {
     drop_definer='/^(\/\*!5|CREATE DEFINER)/s/DEFINER=`[^`]*`@`[^`]*`//'
     [ "$user" != root ] || drop_definer=
     sed -E -e '/^INSERT /b' -e "$drop_definer" -e '/^CREATE DATABASE [^`]*`mysql`/b' \
         -e 's/^CREATE DATABASE \/\*!32312 IF NOT EXISTS\*\/ ((`[^`]*`)+)/DROP DATABASE IF EXISTS \1; &/' \
+        -e 's/^SET @@GLOBAL.GTID_PURGED=/SET @ignored=/' \
         -e "s/^-- Dump completed.*/SELECT '$END_MARK';/"
 }
