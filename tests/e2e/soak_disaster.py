@@ -20,7 +20,7 @@ from testbed.cluster import Testbed, in_parallel
 from testbed.host import Host
 from testbed.swarm import Swarm
 from tests.e2e.week.customer import Customer
-from tests.e2e.week.premises import DEADLINE_S, PUBLIC_IMAGES, RECEIPTS, Premises
+from tests.e2e.week.premises import DEADLINE_S, PUBLIC_IMAGES, RECEIPTS, Premises, name_public_images
 from tests.e2e.week.shop import EXAMPLE, login
 
 SEED = int(os.environ.get("SOAK_SEED") or random.randrange(10**6))
@@ -133,6 +133,7 @@ class Drill:
         in_parallel(Host.destroy, lost)
         self.premises.testbed.up(len(self.premises.hosts), images=PUBLIC_IMAGES)
         for host in lost:
+            name_public_images(host)
             assert "shop-app" not in host.run(["docker", "images"]).stdout
 
 

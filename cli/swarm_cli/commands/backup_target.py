@@ -9,6 +9,7 @@ from swarm_api.kinds import name_of
 from swarm_api.syntax.quantities import parse_duration
 from swarm_api.text.durations import duration
 
+from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.param_type import ParamType
@@ -137,6 +138,7 @@ def sync(names: tuple[str, ...]) -> None:
         echo(f"Stored the cluster's state in {name} as snapshot {_wait_for_state(targets.update(spec))}.")
 
     each(names, "backup", act)
+    wait_for_images(names)
 
 
 def _wait_for_state(target: BackupTarget) -> str:

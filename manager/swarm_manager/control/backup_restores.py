@@ -1,5 +1,6 @@
 """Decides what a request restores from targets, and where (`core/backups/restores.py`)."""
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -12,7 +13,7 @@ from swarm_api.backup_restores_pb2 import (
 )
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
-from swarm_api.kinds import NODE, VOLUME, name_of
+from swarm_api.kinds import BACKUP_TARGET, NODE, VOLUME, name_of, permission_noun
 from swarm_api.objects_pb2 import Volume
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import is_folder
@@ -21,6 +22,7 @@ from swarm_api.types_pb2 import Annotations, Remedy
 from swarm_manager.control.permitted import find, may_be_privileged, require, sees
 from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
+from swarm_manager.core.backups.accounting import account_for, unread_targets
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
 from swarm_manager.core.backups.restore_places import (
@@ -31,12 +33,15 @@ from swarm_manager.core.backups.restore_places import (
     is_up,
     misfits,
     mounted_together,
+    names_of_place,
 )
+from swarm_manager.core.backups.restored_state import is_reading_targets
 from swarm_manager.core.backups.restores import begin, lacks_dump, record_at, refuse_second
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.schedule.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import has_backup
+from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundError, RefusedError
@@ -45,6 +50,9 @@ from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
+_READING_S = 100  # for which a request waits while a restored cluster reads its targets
+_POLL_INTERVAL_S = 0.2
+_MAX_ERROR_LENGTH = 2500  # it must fit into the status of a call
 _LIST_THEM = Remedy(action="Choose data that have one.", cli="'swarm-cli backups ls' lists them", rpc="ListBackups")
 
 
@@ -61,9 +69,17 @@ class BackupRestoresRpcs(ServicerBase):
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RestoreBackupsResponse:
             return _Plan(view, changes, request).decide()
 
+        await self._wait_for_targets()
         if request.dry_run:
             return await rehearse(self._store, decide)
         return await write(self._store, request, RestoreBackupsResponse, decide)
+
+    async def _wait_for_targets(self) -> None:
+        for _ in range(round(_READING_S / _POLL_INTERVAL_S)):
+            if not is_reading_targets(self._store.snapshot):
+                return
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        raise RefusedError("The restored cluster still looks for newer backups in its targets; try again in a minute.")
 
     async def TestBackups(self, request: TestBackupsRequest) -> TestBackupsResponse:
         """Ask the leader's loop for test restores."""
@@ -90,6 +106,7 @@ def named_series(view: View, name: str, node: str) -> BackupSeries:
     """Return the backups that the caller means by a volume or folder and, if needed, a node."""
     named = [series for series in filter(sees(view), series_named(view, name)) if series.records]
     chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
+    chosen = chosen or [series for series in named if node == former_name(view, series.spec.node_id)]
     if not chosen:
         where = f" on {node[:200]!r}" if named else ""
         raise NotFoundError(f"There is no backup of {name[:200]!r}{where}", _LIST_THEM)
@@ -102,6 +119,15 @@ def named_series(view: View, name: str, node: str) -> BackupSeries:
 
 def _may_update(view: View, series: BackupSeries) -> bool:
     return grants(view).may("update", VOLUME.noun, series.spec.owner)
+
+
+def _joined(sentences: list[str]) -> str:
+    text = sentences[0]
+    for shown, sentence in enumerate(sentences[1:], 1):
+        if len(text) + len(sentence) > _MAX_ERROR_LENGTH:
+            return f"{text} There are {len(sentences) - shown} more; 'swarm-cli backups ls' lists all data."
+        text += f" {sentence}"
+    return text
 
 
 class _Plan:
@@ -118,9 +144,11 @@ class _Plan:
             try:
                 self._add(group)
             except RestoreError as error:
-                reply.refusals.append(str(error))
+                unnamed = [name_of(covered.volume) for covered in group if name_of(covered.volume) not in str(error)]
+                left_out = f" This leaves out {', '.join(unnamed)}." if unnamed and not request.volume else ""
+                reply.refusals.append(f"{error}{left_out}")
         if not reply.restores:
-            raise RefusedError(" ".join([*reply.refusals, *reply.warnings][:5]))
+            raise RefusedError(_joined([*reply.refusals, *reply.warnings, *reply.in_place]))
         snapshots = {planned.record.snapshot_id for planned in reply.restores}
         nodes = {planned.series_id: planned.node_name for planned in reply.restores}
         has_other_snapshots = request.confirmed and set(request.confirmed) != snapshots
@@ -158,20 +186,32 @@ class _Plan:
             if has_backup(view, series):
                 lost.append(replace(covered, series=series))
             else:
-                self._reply.warnings.append(
+                sentences = self._reply.refusals if covered.policy else self._reply.warnings
+                sentences.append(
                     f"{name_of(series)} on {place} has no backup. Its tasks wait until it is back, or until you give "
                     f"it up with 'swarm-cli volume rm --force --node {place} {name_of(series)}'."
                 )
-        if lost or self._reply.warnings:
-            return lost
-        if node and is_up(view, find(view, NODE, node).id):
-            raise RefusedError(f"Node {node} is up and has lost no data; name a volume to restore it there.")
-        raise RefusedError("No data are out of reach there, so there is nothing to restore.")
+        if not (lost or self._reply.warnings or self._reply.refusals):
+            if node and is_up(view, find(view, NODE, node).id):
+                raise RefusedError(f"Node {node} is up and has lost no data; name a volume to restore it there.")
+            self._reply.refusals.append("No data are out of reach there, so there is nothing to restore.")
+        if self._request.all:
+            self._account_for_others({covered.series.id for covered in lost if covered.series})
+        return lost
+
+    def _account_for_others(self, lost_ids: set[str]) -> None:
+        view, reply = self._view, self._reply
+        others = (series for series in view.backup_series.values() if series.id not in lost_ids)
+        reply.MergeFrom(account_for(view, (series for series in others if _may_update(view, series))))
+        reply.refusals.extend(unread_targets(view))
+        for target in view.backup_targets.values():
+            if grants(view).may("get", permission_noun(BACKUP_TARGET), name_of(target)):
+                reply.warnings.extend(target.unaccounted)
 
     def _is_lost(self, covered: Covered) -> bool:
         node, copy, series = self._request.from_node, covered.copy, covered.series
         if is_away(self._view, copy):
-            return node in ("", copy.node_id, place_of(self._view, copy))
+            return node in ("", copy.node_id, *names_of_place(self._view, copy))
         if series is None or not lacks_dump(series):
             return False
         return node in ("", copy.node_id, series.spec.node_name, series.records[-1].node_name)

@@ -68,6 +68,9 @@ class BackupTargetRpcs(ServicerBase):
         def decide(view: View, changes: ChangeSetBuilder) -> api.UpdateBackupTargetResponse:
             target = _updated(view, request)
             target.state.wanted_index, target.state.error, target.state.failed_s = view.index + 1, "", 0
+            for image in target.images:
+                if not image.snapshot_id:
+                    image.error, image.failed_s = "", 0
             if target.read_only and not is_rehearsal(view):
                 target.state.error = why_read_only(target)
             changes.update(target)

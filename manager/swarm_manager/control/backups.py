@@ -14,7 +14,7 @@ from swarm_api.backups_pb2 import (
     RunBackupsResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.spec.backups import MAX_KEPT, without_commands
 from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
 from swarm_api.types_pb2 import Remedy
@@ -28,8 +28,10 @@ from swarm_manager.core.backups.doubts import with_accepted
 from swarm_manager.core.backups.moments import join_runs, taken_together
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named, target_of, with_defaults
 from swarm_manager.core.backups.runs import begin, current_series
+from swarm_manager.core.backups.state_copies import awaits_state, lagging_target
 from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.backups.verdict import verdict_of
+from swarm_manager.core.cluster.stored_images import image_backups
 from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -59,6 +61,12 @@ class BackupsRpcs(ServicerBase):
             status = reply.backups.add(
                 series=series, verdict=verdict.judgement, remedy=verdict.remedy, last_good=verdict.last_good
             )
+            status.awaits_state = awaits_state(view, series)
+            if (lagging := lagging_target(view, series)) and not status.awaits_state:
+                status.state_warning = (
+                    f"The cluster's state did not reach {name_of(lagging)}, so a restored cluster may miss the latest "
+                    f"backup of {name_of(series)}; an admin sees why with 'swarm-cli backup-target ls'."
+                )
             if series.HasField("run"):
                 status.series.run.policy.CopyFrom(without_commands(series.run.policy))
             if covered and (policy := covered.policy):
@@ -68,6 +76,9 @@ class BackupsRpcs(ServicerBase):
                     status.policy.target = name_of(target)
         used = {record.target_id for status in reply.backups for record in status.series.records}
         reply.target_names.update({key: name_of(target) for key, target in view.backup_targets.items() if key in used})
+        may_know_why = grants(view).may("get", permission_noun(BACKUP_TARGET), "")
+        services = filter(sees(view), view.services.values())
+        reply.images.extend(image_backups(view, services, with_errors=may_know_why))
         return reply
 
     async def RunBackups(self, request: RunBackupsRequest) -> RunBackupsResponse:

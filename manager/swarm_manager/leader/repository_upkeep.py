@@ -16,6 +16,7 @@ from swarm_manager.core.backups.checks import (
     note_series_check,
     series_plan,
 )
+from swarm_manager.core.backups.state_copies import lagging_target
 from swarm_manager.core.schedule.volume_work import is_restoring
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import ManagerError
@@ -86,6 +87,8 @@ class RepositoryUpkeep:
 
     def _may_prune(self, series: BackupSeries) -> bool:
         if not series.expired or series.check.error:
+            return False
+        if lagging_target(self.store.snapshot, series):  # a restored cluster would still need the expired ones
             return False
         tried_s = self._pruned_s.get(series.id, 0)
         return not series.prune_error or series.last.ended_s > tried_s or self.wall_s() > tried_s + _PRUNE_RETRY_S

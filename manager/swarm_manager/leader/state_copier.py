@@ -16,7 +16,7 @@ from swarm_api.security.backup_file import write_backup
 from swarm_manager.control.backup import head_of
 from swarm_manager.control.backup_repositories import opened, require_target
 from swarm_manager.core.backups.checks import is_wanted
-from swarm_manager.core.backups.state_copies import INTERVAL_S, records_digest, wait_s
+from swarm_manager.core.backups.state_copies import INTERVAL_S, known_snapshots, records_digest, wait_s
 from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -50,7 +50,7 @@ class StateCopier:
                 copied = {key: old for key, old in copied.items() if key in busy and not self._is_outdated(old)}
                 digest, pause_s = records_digest(self._store.snapshot), float(INTERVAL_S)
                 for target in self._store.snapshot.backup_targets.values():
-                    if target.read_only:
+                    if target.read_only or target.is_unread:
                         continue
                     if left_s := wait_s(target.state, digest, time.time()):
                         pause_s = min(pause_s, left_s)
@@ -103,13 +103,19 @@ class StateCopier:
             await unlock_state(target)
             stored = await restic.store(STATE_FILE, content, [head.cluster_id])
         return StateBackup(
-            snapshot_id=stored.id, taken_s=head.taken_at.seconds, index=view.index, records_digest=records_digest(view)
+            snapshot_id=stored.id,
+            taken_s=head.taken_at.seconds,
+            index=view.index,
+            records_digest=records_digest(view),
+            known_snapshot_ids=known_snapshots(view, target.id),
         )
 
     def _record(self, target: BackupTarget, outcome: StateBackup, view: View, changes: ChangeSetBuilder) -> None:
         if not self._is_outdated(target):
             changed = copy_of(view.backup_targets[target.id])
             changed.state.error, changed.state.failed_s = "", 0
+            if outcome.snapshot_id:
+                del changed.state.known_snapshot_ids[:]
             changed.state.MergeFrom(outcome)
             changes.update(changed)
 

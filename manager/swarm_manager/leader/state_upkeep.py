@@ -14,6 +14,7 @@ from swarm_api.restic.targets import STATE_REPOSITORY
 
 from swarm_manager.control.backup_repositories import check_repository, opened, remove_locks_of
 from swarm_manager.core.backups.checks import note_check, note_reading, state_plan
+from swarm_manager.core.backups.state_copies import KEPT_DAYS
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.leader.jobs import commit
@@ -21,7 +22,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 _log = structlog.get_logger("backups")
-_KEPT = ("--keep-last=10", "--keep-hourly=24", "--keep-daily=14")
+_KEPT = ("--keep-last=10", "--keep-hourly=24", f"--keep-daily={KEPT_DAYS}")
 
 
 async def look_after_state(store: Store, target_id: str, term: int, *, thin_out: bool) -> None:

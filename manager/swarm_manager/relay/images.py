@@ -272,6 +272,8 @@ class ImageRpcs:
             )
             if found.trust != FindImageResponse.TRUST_FULL:
                 sources.require_manager_answers(view, name, claims, others)
+            if not found.id and (request.everywhere or digest_in(name)):  # a registry comes first for a plain name
+                found = await sources.from_targets(view, self._nodes, reader, name) or found
             holders = sources.holders_of(claims, found.id)
             readers.add_holders(holders)
             offer = OfferImageRequest(id=found.id, reader_id=reader)

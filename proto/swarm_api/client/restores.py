@@ -19,6 +19,7 @@ from swarm_api.ids import new_id
 
 _POLL_INTERVAL_S = 0.1
 _SPEAK_AFTER_S = 3.0
+_PLAN_S = 120.0  # a restored cluster first reads its targets
 _UNKNOWN = "Its outcome is no longer listed; look at the events."
 
 
@@ -67,7 +68,9 @@ class Restores:
 
     def _send(self, sent: RestoreBackupsRequest, request: RestoreBackupsRequest) -> RestoreBackupsResponse:
         sent.MergeFrom(request)
-        return self._connection.call_on(lambda channel: BackupRestoresStub(channel).RestoreBackups, sent)
+        return self._connection.call_on(
+            lambda channel: BackupRestoresStub(channel).RestoreBackups, sent, _PLAN_S, attempt_s=_PLAN_S
+        )
 
     def _poll(self) -> dict[str, BackupSeries]:
         time.sleep(_POLL_INTERVAL_S)

@@ -85,5 +85,10 @@ class Premises:
     def _name_stand_ins(self, hosts: Sequence[Host]) -> None:
         load_example_base(hosts, self.folder, ["shop:local"])
         for host in hosts:
-            for public, ours in _STAND_INS.items():
-                host.run(["docker", "tag", ours, public])
+            name_public_images(host)
+
+
+def name_public_images(host: Host) -> None:
+    """Give the stand-ins the names of the images that a registry would supply."""
+    for public, ours in _STAND_INS.items():
+        host.run(["docker", "tag", ours, public])

@@ -88,7 +88,7 @@ def test_an_sftp_address_is_read(path: str, folder: str) -> None:
 
 def test_the_state_is_due_hourly_after_backups_and_on_request() -> None:
     assert wait_s(StateBackup(taken_s=100), b"", 100) == 3600
-    assert wait_s(StateBackup(taken_s=100), b"new", 100) == 10
+    assert wait_s(StateBackup(taken_s=100), b"new", 100) == 2
     assert wait_s(StateBackup(taken_s=100), b"", 50) == 0
     assert wait_s(StateBackup(taken_s=100, wanted_index=1), b"", 100) == 0
     assert wait_s(StateBackup(wanted_index=1, error="full", failed_s=100), b"", 100) == 60

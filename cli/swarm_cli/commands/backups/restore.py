@@ -44,6 +44,8 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     plan = restores.plan(request)
     for planned in plan.restores:
         echo(_describe(planned))
+    for sentence in plan.in_place:
+        echo(sentence)
     for warning in (*plan.refusals, *plan.warnings):
         warn(warning)
     if dry_run:

@@ -33,6 +33,9 @@ def ls(volumes: tuple[str, ...]) -> None:
     for status in listed.backups:
         if status.remedy.cli and session.format == "table":
             warn(f"{name_of(status.series)} ({status.verdict.state}): {status.remedy.cli}.")
+    for image in listed.images:
+        if image.warning and session.format == "table" and not volumes:
+            warn(image.warning)
 
 
 def _summary(listed: ListBackupsResponse) -> Table:

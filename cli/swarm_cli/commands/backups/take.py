@@ -11,6 +11,7 @@ from swarm_api.syntax.retention import parse_retention, retention_text
 from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
+from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
@@ -39,6 +40,11 @@ def run(volumes: tuple[str, ...], target: str, detach: bool) -> None:
             record = series.records[-1]
             echo(f"Backed up {_place(series)}: {size(record.size_bytes)}, snapshot {record.snapshot_id}.")
             _warn_of(series, record)
+    for status in backups.list().backups:
+        if status.series.id in ended and status.state_warning:
+            warn(status.state_warning)
+    if not volumes:
+        wait_for_images()
     if failed := [series for series in ended.values() if series.last.error]:
         raise CliError("\n".join(f"The backup of {_place(series)} failed. {series.last.error}" for series in failed))
 

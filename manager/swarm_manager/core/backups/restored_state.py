@@ -50,6 +50,11 @@ def _settled_volume(view: View, volume: Volume) -> Volume:
     return changed
 
 
+def is_reading_targets(view: View) -> bool:
+    """Say whether the cluster may be about to learn of newer backups."""
+    return any(target.is_unread and not target.state.error for target in view.backup_targets.values())
+
+
 def caught_up(own: BackupSeries | None, later: BackupSeries, target_id: str) -> BackupSeries:
     """Return the series with the backups that a later copy of the state has in a target."""
     series = copy_of(own or BackupSeries(id=later.id, spec=later.spec, since_s=later.since_s))

@@ -40,7 +40,8 @@ def known_snapshots(view: View, target_id: str) -> list[str]:
 
 def lacks_snapshot(target: BackupTarget, snapshot_id: str) -> bool:
     """Say whether the target has a copy of the state that is older than an image or a series' latest backup."""
-    return bool(target.state.snapshot_id) and snapshot_id not in target.state.known_snapshot_ids
+    gets_copies = bool(target.state.snapshot_id) and not target.read_only
+    return gets_copies and snapshot_id not in target.state.known_snapshot_ids
 
 
 def lagging_target(view: View, series: BackupSeries) -> BackupTarget | None:

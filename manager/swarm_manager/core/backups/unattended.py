@@ -28,6 +28,8 @@ _RETRY_S = 300
 
 def due_restore(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, now_ns: int) -> list[BackupSeries]:
     """Return the series of one restore that begins now, or that say why it cannot. `now_ns` is the cluster's clock."""
+    if any(target.is_unread for target in view.backup_targets.values()):  # it may have newer backups
+        return []
     lost = [covered for covered in copies if covered.service and view.node_is_gone(covered.copy.node_id)]
     asked = BackupRestore(id=fresh_id, started_s=now_s, is_automatic=True)
     for group in mounted_together(lost):

@@ -24,6 +24,7 @@ from swarm_manager.core.backups.cancelling import CANCELLED
 from swarm_manager.core.backups.doubts import has_other_data, mark_of, open_doubt
 from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
+from swarm_manager.core.backups.state_copies import awaits_state
 from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.schedule.copy_backups import last_good
 from swarm_manager.core.state.snapshot import View
@@ -73,16 +74,20 @@ def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s:
         *_of_targets(view, series, policy, good),
         *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
     ]
-    return Verdict(_judgement(series, faults, good), faults, good)
+    return Verdict(_judgement(view, series, faults, good), faults, good)
 
 
-def _judgement(series: BackupSeries, faults: list[Fault], good: BackupRecord | None) -> Judgement:
+def _judgement(view: View, series: BackupSeries, faults: list[Fault], good: BackupRecord | None) -> Judgement:
     if is_restoring(series):
         return Judgement(severity=SEVERITY_BUSY, state="restoring", reason=series.restore.message)
     if series.HasField("run"):
         return Judgement(severity=SEVERITY_BUSY, state="running" if series.run.attempts else "queued")
     if faults:
         return Judgement(severity=faults[0].severity, state=faults[0].state, reason=faults[0].reason)
+    if awaits_state(view, series):
+        return Judgement(
+            severity=SEVERITY_BUSY, state="running", reason="The cluster's state follows it to the target."
+        )
     return Judgement(severity=SEVERITY_OK, state="ok", reason=" ".join(remarks_on(good)) if good else "")
 
 

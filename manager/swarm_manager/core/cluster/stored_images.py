@@ -136,21 +136,28 @@ def stored_for(view: View, name: str, node: Node) -> list[tuple[BackupTarget, St
     return sorted(found, key=lambda pair: _recency(pair[1]), reverse=True)
 
 
-def image_backups(view: View, services: Iterable[Service]) -> Iterator[ImageBackup]:
+def image_backups(view: View, services: Iterable[Service], *, with_errors: bool = True) -> Iterator[ImageBackup]:
     """Yield for each target and each image of these services whether it would come back from there."""
-    targets = sorted((target for target in view.backup_targets.values() if target.images), key=name_of)
+    targets = sorted((target for target in view.backup_targets.values() if _gets_images(target)), key=name_of)
     needs = needs_of(services) if targets else {}
     for target in targets:
         for image in target.images:
             if image.name in needs and not image.unused_since_s:
-                yield _status(target, image)
+                yield image_status(target, image, with_errors=with_errors)
 
 
-def _status(target: BackupTarget, image: StoredImage) -> ImageBackup:
+def _gets_images(target: BackupTarget) -> bool:
+    return bool(target.images) and not target.read_only
+
+
+def image_status(target: BackupTarget, image: StoredImage, *, with_errors: bool = True) -> ImageBackup:
+    """Say whether an image would come back from the target. An error may have the target's address."""
     status = ImageBackup(name=image.name, target=name_of(target))
     if image.snapshot_id and not lacks_snapshot(target, image.snapshot_id):
         return status
     error = target.state.error if image.snapshot_id else image.error or target.state.error
+    if error and not with_errors:
+        error = "An admin sees why."
     subject = f"The image {short_name(image.name)}, which no registry has, is not in the target {status.target}"
     status.is_under_way = not error
     status.warning = f"{subject}. {error}" if error else f"{subject} yet."

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.doctor_pb2 import Check
 from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
@@ -18,6 +19,7 @@ from swarm_manager.core.backups.verdict import (
     Fault,
     verdict_of,
 )
+from swarm_manager.core.cluster.stored_images import image_status
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones, only_utc
@@ -37,6 +39,7 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
             title = f"The cluster's state in {name_of(target)} failed its check"
             fault = Fault("check failed", target.check.error, CHECK_AGAIN, kind=CHECK_FAILED, title=title)
             yield found(_of_fault(fault), Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
+        yield from _of_images(target)
     without_target = set()
     for service in view.services.values():
         if not service.pending_delete and (paths := paths_without_target(view, service.spec)):
@@ -94,6 +97,15 @@ def _is_problem(fault: Fault, covered: Covered | None) -> bool:
 def _of_fault(fault: Fault) -> Problem:
     reason = sentence(fault.reason)
     return Problem(kind=fault.kind, severity=fault.severity, title=fault.title, reason=reason, remedy=fault.remedy)
+
+
+def _of_images(target: BackupTarget) -> Iterator[Finding]:
+    name = name_of(target)
+    for image in target.images:
+        if image.error and not (image.snapshot_id or target.read_only):
+            title, reason = f"The backup of an image to {name} failed", sentence(image_status(target, image).warning)
+            problem = _problem("backup_failed", title, reason, f"backup-target sync {name}")
+            yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id + image.name + image.platform)
 
 
 def _without_target(service: str, paths: list[str]) -> Problem:

@@ -1,0 +1,80 @@
+"""What a restore of all lost data says of the series that it does not restore."""
+
+import shlex
+from collections.abc import Iterable, Iterator
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_restores_pb2 import RestoreBackupsResponse
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.kinds import name_of
+
+from swarm_manager.core.backups.policies import covered_copies, is_restoring, series_named
+from swarm_manager.core.schedule.copies import Copy, place_of
+from swarm_manager.core.schedule.copy_backups import has_backup, last_good
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
+
+
+def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsResponse:
+    """Return a sentence on each series. It is a refusal if the data were lost, and a warning if they were removed."""
+    reply = RestoreBackupsResponse()
+    copies = {covered.series.id: covered.copy for covered in covered_copies(view) if covered.series}
+    for series in sorted((series for series in others if has_backup(view, series)), key=name_of):
+        name, copy = name_of(series), copies.get(series.id)
+        record = last_good(view, series) or series.records[-1]
+        backup = f"its backup of {Timestamp(seconds=record.taken_s).ToJsonString()}"
+        if is_restoring(series):
+            reply.warnings.append(f"A restore of {name} is under way; 'swarm-cli backups ls' shows how it goes.")
+        elif copy is None:
+            is_lost = _spans_restoration(view, record, series.meta.created_at)
+            why = "is newer than the cluster's state" if is_lost else "was removed, or has no data yet"
+            sentences = reply.refusals if is_lost else reply.warnings
+            sentences.append(
+                f"{name} {why}, so {backup} is left out; if you need it, deploy its service and run "
+                f"'{_command(view, series)}'."
+            )
+        elif _began_anew(view, series, copy, record):
+            sentences = reply.refusals if _spans_restoration(view, record, copy.created_at) else reply.warnings
+            sentences.append(
+                f"{name} began anew on {place_of(view, copy)} after {backup}; to replace these data, run "
+                f"'{_command(view, series)}'."
+            )
+        else:
+            reply.in_place.append(f"{name} is in place on {place_of(view, copy)}.")
+    return reply
+
+
+def unread_targets(view: View) -> Iterator[str]:
+    """Yield a sentence for each target in which a restored cluster has failed to look for newer backups."""
+    for target in view.backup_targets.values():
+        if target.is_unread and target.state.error:
+            yield (
+                f"The target {name_of(target)} may have newer backups, and cannot be read. "
+                f"'swarm-cli backup-target sync {name_of(target)}' tries again, and says why."
+            )
+
+
+def _began_anew(view: View, series: BackupSeries, copy: Copy, record: BackupRecord) -> bool:
+    restore, filled_s = series.restore, record.ended_s
+    if restore.phase == BackupRestore.PHASE_DONE and restore.volume == name_of(series):
+        filled_s = max(filled_s, restore.ended_s)
+    is_baseline = series.baseline.copy.created_ns == ns(copy.created_at)
+    return not is_baseline and _wall_s(view, copy.created_at) > filled_s
+
+
+def _spans_restoration(view: View, record: BackupRecord, later: Timestamp) -> bool:
+    """Say whether the cluster was restored between a backup and a later time."""
+    if view.cluster is None or not view.cluster.restoration.HasField("taken_at"):
+        return False
+    return record.taken_s <= _wall_s(view, view.cluster.restoration.restored_at) <= _wall_s(view, later)
+
+
+def _wall_s(view: View, moment: Timestamp) -> int:
+    return (ns(moment) + view.wall_ahead_ns) // SECOND_NS
+
+
+def _command(view: View, series: BackupSeries) -> str:
+    command = f"swarm-cli backups restore {shlex.quote(name_of(series))}"
+    is_unique = len(series_named(view, name_of(series))) == 1
+    return command if is_unique else f"{command} --from-node {series.spec.node_name}"
