@@ -64,10 +64,12 @@ class Backups:
         left = dict(run_ids)
         while left:
             time.sleep(_POLL_INTERVAL_S)
-            listed = {status.series.id: status.series for status in self.list().backups}
+            statuses = self.list().backups
+            listed = {status.series.id: status.series for status in statuses}
+            awaiting_state = {status.series.id for status in statuses if status.awaits_state}
             for series_id, run_id in tuple(left.items()):
                 series = listed.get(series_id) or _vanished(series_id)
-                if series.run.id != run_id:
+                if series.run.id != run_id and series_id not in awaiting_state:
                     del left[series_id]
                     yield series
 
