@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, islice
+from itertools import islice
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
@@ -36,7 +36,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
-_CHANGES_AT_ONCE = 20  # a series may be large, and they must fit into an entry of the log
+_CHANGES_AT_ONCE = 20
+_BYTES_AT_ONCE = 2**19  # a series may be large, and they must fit into an entry of the log
 _INTERVAL_S = 10.0
 _BATCH_WINDOW_S = 0.05
 
@@ -79,8 +80,11 @@ class BackupRunner:
             changes.update(volume)
         copies = covered_copies(view) if _has_backups(view) else []
         changed = (self._changed_series(view, group) for group in taken_together(view, copies))
-        for series in chain.from_iterable(islice(filter(None, changed), _CHANGES_AT_ONCE)):
-            changes.update(series)
+        for group in islice(filter(None, changed), _CHANGES_AT_ONCE):
+            for series in group:
+                changes.update(series)
+            if changes.change_set.ByteSize() > _BYTES_AT_ONCE:
+                break
         planned = {covered.series.id for covered in copies if covered.series and covered.policy}
         for series in view.backup_series.values():
             is_empty = not (series.records or series.expired or series.lost or series.HasField("run"))

@@ -34,6 +34,7 @@ class Shop(WholeRepositories):
         self.core, self.cluster, self.swarm, self.path = cluster.core, cluster, swarm, path
         self.requests, self.running, self.forgotten = [], [], []
         self.fault, self.ahead_s, self.numbers = "", 0, count(1)
+        self.stored = {"size_bytes": 5}
         on_loop(self.core.put, BackupTarget(id="t1", spec={"annotations": {"name": "offsite"}}))
         self.lead()
 
@@ -71,7 +72,7 @@ class Shop(WholeRepositories):
             raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "The target is full.")
         if fault == "hang":
             await asyncio.Event().wait()
-        snapshot = {"id": "latest" if fault == "id" else f"{next(self.numbers):08}", "size_bytes": 5}
+        snapshot = {"id": "latest" if fault == "id" else f"{next(self.numbers):08}", **self.stored}
         yield SnapshotProgress(is_complete=fault != "cut", snapshot=snapshot).SerializeToString()
 
 

@@ -4,8 +4,9 @@ import pytest
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
 from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
-from swarm_manager.core.backups.doubts import has_other_data, note_doubts, with_accepted
+from swarm_manager.core.backups.doubts import follow_copy, has_other_data, mark_of, note_doubts, with_accepted
 from swarm_manager.core.backups.retention import staying_ids
+from swarm_manager.core.schedule.copies import Copy
 from swarm_manager.core.state.times import only_utc
 
 from tests.unit.core.simulated import SimulatedCluster
@@ -52,6 +53,20 @@ def test_other_data_are_told_from_the_same_in_another_place(name, identity, crea
     baseline = {"copy": {"id": "a", "created_ns": 1}}
     series = BackupSeries(spec={"annotations": {"name": name}}, records=[{}], baseline=baseline)
     assert has_other_data(series, CopyMark(id=identity, created_ns=created_ns)) == is_other
+
+
+@pytest.mark.parametrize(("created_s", "is_other"), [(50, False), (150, True)])
+def test_a_series_without_a_baseline_trusts_only_a_volume_older_than_its_backups(created_s, is_other):
+    series, copy = BackupSeries(records=[{"taken_s": 100}]), Copy(created_at={"seconds": created_s})
+    follow_copy(series, copy)
+    assert has_other_data(series, mark_of(copy)) == is_other
+
+
+@pytest.mark.parametrize(("before", "now", "doubts"), [(4608, 2560, 1), (2560, 2560, 0), (90_000, 50_000, 0)])
+def test_the_size_of_an_archive_counts_without_its_frame(before, now, doubts):
+    record = BackupRecord(size_bytes=now, copy={})
+    note_doubts([BackupSeries(id="s", records=[{"size_bytes": before}])], {"s": record})
+    assert len(record.doubts) == doubts
 
 
 def test_the_backups_of_one_moment_are_doubted_and_accepted_together():

@@ -21,6 +21,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 _COLLAPSED_SHARE = 0.5
+_EMPTY_ARCHIVE_BYTES = 2560  # would hide that a volume of a few small files was emptied
 
 
 def mark_of(copy: Copy) -> CopyMark:
@@ -60,7 +61,8 @@ def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     if series.run.policy.HasField("dump") and not record.is_dump:
         yield "It has files in place of a dump, because no task of the service ran."
     expected_bytes = _expected_bytes(series, record)
-    if record.size_bytes < _COLLAPSED_SHARE * expected_bytes:
+    frame_bytes = 0 if record.is_dump or expected_bytes <= _EMPTY_ARCHIVE_BYTES else _EMPTY_ARCHIVE_BYTES
+    if record.size_bytes - frame_bytes < _COLLAPSED_SHARE * (expected_bytes - frame_bytes):
         yield f"Its size fell from {size(expected_bytes)} to {size(record.size_bytes)}."
     elif record.is_dump and not record.size_bytes:
         yield "The dump is empty."
@@ -108,7 +110,8 @@ def follow_copy(series: BackupSeries, copy: Copy) -> None:
     baseline, restore, good = series.baseline, series.restore, _good(series)
     is_restored = restore.phase == restore.PHASE_DONE and restore.volume == name_of(series)
     if not baseline.HasField("copy"):
-        baseline.copy.CopyFrom(mark_of(copy))
+        is_newer = not is_restored and _is_newer_volume(series, copy)
+        baseline.copy.CopyFrom(CopyMark() if is_newer else mark_of(copy))
         baseline.restore_id = restore.id if is_restored else ""
     elif is_restored and restore.id != baseline.restore_id:
         baseline.restore_id = restore.id
@@ -116,6 +119,13 @@ def follow_copy(series: BackupSeries, copy: Copy) -> None:
             baseline.copy.CopyFrom(mark_of(copy))
             baseline.snapshot_id = restore.snapshot_id
             baseline.settled_snapshot_id = series.records[-1].snapshot_id
+
+
+def _is_newer_volume(series: BackupSeries, copy: Copy) -> bool:
+    """Say whether the copy was made after the backups of a release without baselines. Folders are recorded late."""
+    if not series.records or name_of(series).startswith("/"):
+        return False
+    return copy.created_at.seconds > series.records[-1].taken_s
 
 
 def _good(series: BackupSeries) -> list[BackupRecord]:
