@@ -68,6 +68,7 @@ class Restores:
 
     def _send(self, sent: RestoreBackupsRequest, request: RestoreBackupsRequest) -> RestoreBackupsResponse:
         sent.MergeFrom(request)
+        self._connection.cluster_version()  # without a manager, this fails in the usual time
         return self._connection.call_on(
             lambda channel: BackupRestoresStub(channel).RestoreBackups, sent, _PLAN_S, attempt_s=_PLAN_S
         )
