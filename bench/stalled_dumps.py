@@ -54,7 +54,7 @@ async def outcomes(host: Host, count: int, seed: int) -> Counter[str]:
 def _random_dumps(chance: random.Random, count: int) -> Iterator[_Dump]:
     for number in range(count):
         size_bytes = chance.randint(*_WINDOW_BYTES) if number % 2 else 1 + int((_MAX_BYTES - 1) * chance.random() ** 4)
-        yield _Dump(size_bytes, chance.uniform(0, _MAX_STALL_S))
+        yield _Dump(size_bytes, chance.triangular(0, _MAX_STALL_S, _MAX_STALL_S))
 
 
 async def _take(host: Host, worker: Worker, task_id: str, dumps: Iterator[_Dump]) -> Counter[str]:
@@ -83,7 +83,7 @@ async def _take(host: Host, worker: Worker, task_id: str, dumps: Iterator[_Dump]
 
 
 async def _stall(path: Path, seconds: float) -> None:
-    """Let whoever opens the file wait, as for a disk that spins up."""
+    """Let anyone who opens the file wait, as for a disk that spins up."""
     with path.open() as file:
         fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # the default, SIGIO, would end this process
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)

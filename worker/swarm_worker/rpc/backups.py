@@ -34,11 +34,11 @@ from swarm_api.volumes_pb2 import ReadBackupResponse, RestoreVolumeRequest
 from swarm_worker.engine.calls import system
 from swarm_worker.rpc.backup_hooks import BackupHooks
 from swarm_worker.rpc.mount_sources import MountSourceRpcs
+from swarm_worker.rpc.single_files import read_path
 from swarm_worker.rpc.volumes import VolumeRpcs, explained
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
 from swarm_worker.volumes.reader import ChangedError, opened
-from swarm_worker.volumes.single_files import read_path
 from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks, send_folder
 
 _PROGRESS_INTERVAL_S = 1.0
