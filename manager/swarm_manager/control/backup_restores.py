@@ -23,6 +23,7 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, se
 from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
+from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
 from swarm_manager.core.backups.restore_places import (
@@ -65,6 +66,8 @@ class BackupRestoresRpcs(ServicerBase):
             raise BadRequestError("Choose what to restore: a volume, the data of a node, or all lost data.")
         if request.as_name and not request.volume:
             raise BadRequestError("Only one volume can be restored under a new name; name that volume.")
+        if request.snapshot_id and (request.at_s or not request.volume):
+            raise BadRequestError("A snapshot is one backup of one volume; name that volume, and give no time.")
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RestoreBackupsResponse:
             return _Plan(view, changes, request).decide()
@@ -102,11 +105,13 @@ class BackupRestoresRpcs(ServicerBase):
         return await write(self._store, request, TestBackupsResponse, decide)
 
 
-def named_series(view: View, name: str, node: str) -> BackupSeries:
-    """Return the backups that the caller means by a volume or folder and, if needed, a node."""
+def named_series(view: View, name: str, node: str, snapshot_id: str = "") -> BackupSeries:
+    """Return the backups that the caller means by a volume or folder and, if needed, a node or a snapshot."""
     named = [series for series in filter(sees(view), series_named(view, name)) if series.records]
     chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
     chosen = chosen or [series for series in named if node == former_name(view, series.spec.node_id)]
+    holding = [series for series in chosen if any(record.snapshot_id == snapshot_id for record in series.records)]
+    chosen = holding or chosen
     if not chosen:
         where = f" on {node[:200]!r}" if named else ""
         raise NotFoundError(f"There is no backup of {name[:200]!r}{where}", _LIST_THEM)
@@ -159,7 +164,7 @@ class _Plan:
 
     def _named(self) -> Covered:
         view, request = self._view, self._request
-        series = named_series(view, request.volume, request.from_node)
+        series = named_series(view, request.volume, request.from_node, request.snapshot_id)
         require(view, ["update"], VOLUME.noun, series.spec.owner)
         if not request.as_name:
             for covered in covered_copies(view):
@@ -221,6 +226,7 @@ class _Plan:
         refuse_second(group)
         asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
         asked.live = request.live
+        asked.snapshot_id = request.snapshot_id
         asked.node_id = self._node_for(group)
         node, begun = view.name_of_node(asked.node_id), []
         warnings = [f"Node {node} {why}; change the service." for why in misfits(view, group, asked.node_id)]
@@ -236,10 +242,12 @@ class _Plan:
             restore = series.restore
             self._changes.update(series)
             self._taken.add((restore.volume, restore.node_id))
+            record = record_at(view, series, snapshot_id=restore.snapshot_id)
+            warnings += restore_warnings(series, record, request.at_s)
             self._reply.restores.add(
                 series_id=series.id,
                 volume=restore.volume,
-                record=record_at(view, series, request.at_s),
+                record=record,
                 node_name=node,
                 restore_id=restore.id,
                 overwrites=restore.replace,

@@ -117,7 +117,7 @@ def _of_latest_run(series: BackupSeries, good: BackupRecord | None) -> Iterator[
         reason = " ".join([*record.doubts, _age(good)])
         remedy = Remedy(
             action="Look at the data. Accept the backup if they are right; else repair or restore them.",
-            cli=f"if the data are right, run 'swarm-cli backups accept {quote(name_of(series))}'",
+            cli=f"if the data are right, run 'swarm-cli backups accept {quote(name_of(series))}'; if not, restore them",
             rpc="AcceptBackup",
             target=name_of(series),
         )
