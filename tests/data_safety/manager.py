@@ -58,7 +58,7 @@ class Manager:
     def __init__(self, world: World, loop: asyncio.AbstractEventLoop) -> None:
         self._world, self._run = world, loop.run_until_complete
         self._store = _Store(world)
-        self._control = ControlRpcs(self._store, [MountSurveyor(self)])
+        self._servicers: list[object] = [ControlRpcs(self._store, [MountSurveyor(self)])]
         self._backup: set[str] = set()
         self._looked_at = -1
         world.leader_work = self._moves
@@ -68,7 +68,8 @@ class Manager:
 
         async def as_admin() -> Any:
             set_caller(LOCAL_ADMIN, method := type(request).__name__.removesuffix("Request"))
-            return await getattr(self._control, method)(request)
+            servicer = next(servicer for servicer in self._servicers if hasattr(servicer, method))
+            return await getattr(servicer, method)(request)
 
         return self._run(as_admin())
 

@@ -55,11 +55,10 @@ def parse(text: str) -> list[Step]:
 def seeded_run(seed: int, kind: type["Run"] | None = None) -> Iterator["Run"]:
     """Yield a new cluster that has no real clock, and whose ids follow from the seed."""
     with (
-        closing(_TimelessLoop()) as loop,
         patch("swarm_api.ids.secrets", SimpleNamespace(randbits=Random(seed).getrandbits)),
-        patch("swarm_manager.store.change_sets.time", SimpleNamespace(time_ns=lambda: START_NS)),
+        (kind or Run).started() as run,
     ):
-        yield (kind or Run)(loop)
+        yield run
 
 
 def play(steps: Sequence[Step], seed: int, kind: type["Run"] | None = None) -> "Run":
@@ -88,6 +87,15 @@ class Run:
         self.remedies = Remedies(self.world, self._manager, self._project)
         self._has_lost_data = False
         self._is_at_rest = True
+
+    @classmethod
+    @contextmanager
+    def started(cls) -> Iterator["Run"]:
+        with (
+            closing(_TimelessLoop()) as loop,
+            patch("swarm_manager.store.change_sets.time", SimpleNamespace(time_ns=lambda: START_NS)),
+        ):
+            yield cls(loop)
 
     def notes(self) -> list[str]:
         return [f"the user ran: {command}" for command in self.remedies.done]

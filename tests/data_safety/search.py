@@ -2,15 +2,18 @@
 
 scripts/soak data --seeds 5000
 scripts/soak data --releases --seeds 1000
+scripts/soak data --backups --seeds 1000
 scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; heal n1'
 """
 
 import argparse
 import sys
 from collections.abc import Iterator
+from importlib import import_module
 from random import Random
+from typing import Any
 
-from tests.data_safety import release_run
+from tests.data_safety import backup_run
 from tests.data_safety.run import Run, Step, parse, play
 from tests.data_safety.world import HOSTS
 
@@ -52,12 +55,14 @@ _WORDS = {
 }
 
 
-def generate(seed: int, length: int = 12, *, releases: bool = False) -> list[Step]:
+def generate(seed: int, length: int = 12, *, releases: bool = False, backups: bool = False) -> list[Step]:
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
-    first = release_run.FIRST_EPISODE if releases else "deploy db {volume} {mode} {option}"
-    choices = _WORDS | release_run.WORDS if releases else _WORDS
-    kinds = random.sample(release_run.EPISODES if releases else _EPISODES, random.randint(4, 12))
+    first, episodes, choices = "deploy db {volume} {mode} {option}", _EPISODES, _WORDS
+    if releases or backups:
+        theme = _releases() if releases else backup_run
+        first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
+    kinds = random.sample(episodes, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
     for start, episode in enumerate([first, *random.choices(kinds, k=length)]):
         commands = episode.format(**{key: random.choice(words) for key, words in choices.items()}).split("; ")
@@ -67,7 +72,15 @@ def generate(seed: int, length: int = 12, *, releases: bool = False) -> list[Ste
 
 
 def kind_of(steps: list[Step]) -> type[Run]:
-    return release_run.ReleaseRun if steps and steps[0].command.startswith("begin") else Run
+    first = steps[0].command.split()[0] if steps else ""
+    if first == "begin":
+        return _releases().ReleaseRun
+    return backup_run.BackupRun if first == "set-up" else Run
+
+
+def _releases() -> Any:
+    """It is imported late, so that the other searches also run against release 0.3."""
+    return import_module("tests.data_safety.release_run")
 
 
 def failure_of(steps: list[Step], seed: int) -> Exception | None:
@@ -81,7 +94,7 @@ def failure_of(steps: list[Step], seed: int) -> Exception | None:
 def shrink(steps: list[Step], seed: int, failure: Exception) -> tuple[list[Step], Exception]:
     """Simplify the sequence for as long as it breaks the same rule."""
     for simpler in _simplifications(steps):
-        found = failure_of(simpler, seed)
+        found = failure_of(simpler, seed) if kind_of(simpler) is kind_of(steps) else None
         if found is not None and getattr(found, "rule", type(found)) == getattr(failure, "rule", type(failure)):
             return shrink(simpler, seed, found)
     return steps, failure
@@ -110,6 +123,7 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=5000, help="how many to try")
     parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
     parser.add_argument("--releases", action="store_true", help="bad releases, migrations and rollbacks")
+    parser.add_argument("--backups", action="store_true", help="backups, restores, and lost nodes and clusters")
     parser.add_argument("--steps", type=parse, help="play only this sequence")
     args = parser.parse_args()
     if args.steps:
@@ -117,7 +131,7 @@ def main() -> int:
         return 0
     failures = 0
     for seed in range(args.first, args.first + args.seeds):
-        if text := check(generate(seed, args.length, releases=args.releases), seed):
+        if text := check(generate(seed, args.length, releases=args.releases, backups=args.backups), seed):
             failures += 1
             print(text, flush=True)
     print(f"{failures} of {args.seeds} sequences failed")

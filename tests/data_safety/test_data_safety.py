@@ -1,7 +1,5 @@
 """One writer, never empty in silence, and always a way out: after any sequence of commands and faults."""
 
-import multiprocessing
-from collections.abc import Iterator
 from multiprocessing.pool import Pool
 
 import pytest
@@ -33,16 +31,6 @@ RARE = {
     "two that shared one do": "deploy db a 4; cut n1; follow-advice",
     "a backup replaces a dead node": "deploy db a 1; cut n1; stop; rescue n1; start",
 }
-
-
-@pytest.fixture(scope="module")
-def process() -> Iterator[Pool]:
-    """One with a fixed order of sets, which decides what part of its plan a dying leader commits."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONHASHSEED", "0")
-        pool = multiprocessing.get_context("spawn").Pool(1)
-    with pool:
-        yield pool
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
