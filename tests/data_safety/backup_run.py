@@ -3,6 +3,7 @@
 What was last shown as `ok` can be restored, and is what the service had.
 """
 
+import re
 import time
 from contextlib import closing, contextmanager
 from itertools import count
@@ -258,9 +259,15 @@ class BackupRun(Run):
         self._check_restored()
 
     def _restore_by_name(self):
-        for command in (self.up, self.start, self.restore):
+        for command in (self.up, self.start, self._delete_given_up_copy, self.restore):
             command()
             self._rest()
+
+    def _delete_given_up_copy(self):
+        """Follow the advice of a task whose new volume finds its place taken."""
+        for task in list(self.world.snapshot.unassigned.values()):
+            for node in re.findall(r"delete it with 'swarm-cli volume rm --node (\S+)", task.status.err):
+                self._ask(DeleteVolumesRequest(volumes=[self._name], node=node))
 
     # Checks
 
