@@ -15,6 +15,7 @@ from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, NODE, VOLUME, name_of, permission_noun
 from swarm_api.objects_pb2 import Volume
+from swarm_api.spec.host_paths import data_name
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
@@ -88,7 +89,7 @@ class BackupRestoresRpcs(ServicerBase):
         """Ask the leader's loop for test restores."""
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> TestBackupsResponse:
-            reply, names = TestBackupsResponse(), set(request.volumes)
+            reply, names = TestBackupsResponse(), set(map(data_name, request.volumes))
             chosen = [series for series in filter(sees(view), view.backup_series.values()) if has_backup(view, series)]
             if missing := names - set(map(name_of, chosen)):
                 raise NotFoundError(f"There is no backup of {min(missing)[:200]!r}", _LIST_THEM)

@@ -16,6 +16,7 @@ from swarm_api.backups_pb2 import (
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.spec.backups import MAX_KEPT, without_commands
+from swarm_api.spec.host_paths import data_name
 from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
 from swarm_api.types_pb2 import Remedy
 
@@ -26,7 +27,13 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
 from swarm_manager.core.backups.doubts import with_accepted
 from swarm_manager.core.backups.moments import join_runs, taken_together
-from swarm_manager.core.backups.policies import Covered, covered_copies, series_named, target_of, with_defaults
+from swarm_manager.core.backups.policies import (
+    Covered,
+    covered_copies,
+    series_named,
+    target_of,
+    with_defaults,
+)
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.state_copies import awaits_state, lagging_target
 from swarm_manager.core.backups.timing import due_s
@@ -49,7 +56,7 @@ class BackupsRpcs(ServicerBase):
 
     async def ListBackups(self, request: ListBackupsRequest) -> ListBackupsResponse:
         """Return the series that the caller may see. Commands are left out, as they may hold passwords."""
-        view, names, reply = await self._view(), set(request.volumes), ListBackupsResponse()
+        view, names, reply = await self._view(), set(map(data_name, request.volumes)), ListBackupsResponse()
         copies = {covered.series.id: covered for covered in covered_copies(view) if covered.series}
         now_s = int(time.time())
         visible = filter(sees(view), view.backup_series.values())
@@ -86,7 +93,7 @@ class BackupsRpcs(ServicerBase):
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RunBackupsResponse:
             reply = RunBackupsResponse()
-            for group in _groups(view, set(request.volumes)):
+            for group in _groups(view, set(map(data_name, request.volumes))):
                 _ask_for(view, changes, group, request.target, reply)
             return reply
 
@@ -99,7 +106,7 @@ class BackupsRpcs(ServicerBase):
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> CancelBackupsResponse:
             reply = CancelBackupsResponse()
-            ids = {work_id for name in request.volumes for work_id in _work_named(view, name)}
+            ids = {work_id for name in request.volumes for work_id in _work_named(view, data_name(name))}
             for series in map(copy_of, sorted(view.backup_series.values(), key=name_of)):
                 if effects := cancel(series, ids, changes.wall_ns // SECOND_NS):
                     require(view, ["update"], VOLUME.noun, series.spec.owner)

@@ -100,6 +100,11 @@ def canonical(path: str) -> str:
     return plain.removeprefix("/var") if is_below(plain, "/var/run") else plain
 
 
+def data_name(written: str) -> str:
+    """Return the name under which the state knows a volume, or a folder however its path is spelled."""
+    return canonical(written) if written.startswith("/") else written
+
+
 def is_below(path: str, folder: str) -> bool:
     """Whether the path is the folder, or in it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")

@@ -181,3 +181,15 @@ def test_a_renamed_container_keeps_the_backups_of_its_data(shop, cluster, swarm)
     cluster.run(1)
     kept = [(found.service, found.series.spec.owner) for found in covered_copies(cluster.core.snapshot) if found.policy]
     assert kept == [("new", "new"), ("new", "data")]
+
+
+def test_commands_take_any_spelling_of_the_path(shop, cluster, swarm):
+    shop.up(db=[LONG])
+    (found,) = covered_copies(cluster.core.snapshot)
+    series = current_series(cluster.core.snapshot, found, "series", 0)
+    series.records.add(snapshot_id="0123abcd", target_id="t1", taken_s=1)
+    cluster.put(series)
+    assert "0123abcd" in swarm("backups", "ls", "/srv/db/").out
+    for command in ("restore -d --yes", "cancel", "run -d"):
+        done = swarm("backups", *command.split(), "/srv//db/")
+        assert done.code == 0, done.err

@@ -7,6 +7,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_state_pb2 import BackupRecord
 from swarm_api.backups_pb2 import BackupStatus, ListBackupsResponse
 from swarm_api.kinds import name_of
+from swarm_api.spec.host_paths import data_name
 from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
@@ -27,7 +28,7 @@ def ls(volumes: tuple[str, ...]) -> None:
     """List what is backed up, or each backup of some volumes."""
     session = current()
     listed = session.client.backups.list(volumes)
-    if unknown := set(volumes) - {name_of(status.series) for status in listed.backups}:
+    if unknown := set(map(data_name, volumes)) - {name_of(status.series) for status in listed.backups}:
         raise CliError(f"There are no backups of {min(unknown)!r}; 'swarm-cli backups ls' lists all.")
     session.show(list(listed.backups), partial(_records if volumes else _summary, listed))
     for status in listed.backups:

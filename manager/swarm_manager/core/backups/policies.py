@@ -11,7 +11,7 @@ from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
-from swarm_api.spec.host_paths import canonical, data_folder
+from swarm_api.spec.host_paths import canonical, data_folder, data_name
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
@@ -80,7 +80,7 @@ def paths_without_target(view: View, spec: ServiceSpec) -> list[str]:
 
 def series_named(view: View, name: str) -> list[BackupSeries]:
     """Return the series of all copies of a volume or folder."""
-    named = (series for series in view.backup_series.values() if name_of(series) == name)
+    named = (series for series in view.backup_series.values() if name_of(series) == data_name(name))
     return sorted(named, key=lambda series: (series.spec.node_name, series.id))
 
 
