@@ -28,6 +28,7 @@ nav:
       - use/images.md
       - use/volumes.md
       - use/backups.md
+      - use/restore.md
       - use/secrets.md
       - use/placement.md
       - use/updates.md
@@ -43,10 +44,7 @@ nav:
       - operate/nodes.md
       - operate/managers.md
       - upgrading.md
-      - operate/backup.md
       - operate/alerts.md
-      - operate/backup-targets.md
-      - operate/restore-volumes.md
       - operate/monitoring.md
       - operate/web.md
       - operate/node-network.md

@@ -1,4 +1,4 @@
-"""The drill of docs/use/backups.md: PostgreSQL takes writes, its machine is destroyed, one command brings it back."""
+"""A drill of docs/use/restore.md: PostgreSQL takes writes, its machine is destroyed, one command brings it back."""
 
 import json
 import time

@@ -96,7 +96,7 @@ def _warn_of_name(file: str) -> None:
         return
     name = Path(file).name
     stems = {name, name.partition(".")[0]}
-    with contextlib.suppress(ClientError):  # whoever may take a backup need not be allowed to list volumes
+    with contextlib.suppress(ClientError):  # a user who may take a backup need not be allowed to list volumes
         for volume in map(name_of, current().client.volumes.list()):
             if volume in stems or volume.endswith(f"_{file}"):
                 warn(f"{taken}; to save the volume, run 'swarm-cli volume backup {volume} FILE'.")

@@ -17,7 +17,7 @@ def test_the_compose_file_deploys_with_a_route_and_a_backup(cluster, swarm, tmp_
     deployed = swarm("up", "-d")
 
     assert deployed.code == 0, deployed.err
-    assert len(cluster.running("git_web")) == 1
-    assert re.search(r"https://git\.example\.com +git_web +3000", swarm("route", "ls").out)
+    assert len(cluster.running("wiki_web")) == 1
+    assert re.search(r"https://wiki\.example\.com +wiki_web +3000", swarm("route", "ls").out)
     (covered,) = covered_copies(cluster.snapshot)
-    assert covered.volume.spec.annotations.name == "git_data"
+    assert covered.volume.spec.annotations.name == "wiki_data"

@@ -169,7 +169,7 @@ def test_wrong_policies_are_refused(shop):
         "{schedule: x}": "not a cron schedule",
         "{keep: 0}": "keep from 1",
         "{keep: {days: 1}}": "not a rule",
-        "{keep: [1]}": "keep",
+        "{keep: [7, 4]}": "more than once",
         "{consistency: [a]}": "consistency",
         "{timeout: 0s}": "between 1 second",
         "{target: nowhere}": "does not exist",
