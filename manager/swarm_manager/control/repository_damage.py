@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Collection
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import Restic
 
-from swarm_manager.core.backups.checks import CheckPlan, Inspection
+from swarm_manager.core.backups.checks import ALL_DATA, CheckPlan, Inspection
 
 
 async def inspect(restic: Restic, listed: frozenset[str], plan: CheckPlan) -> Inspection:
@@ -21,11 +21,13 @@ async def inspect(restic: Restic, listed: frozenset[str], plan: CheckPlan) -> In
     has_bad_data = plan.has_bad_data
     if plan.part and not has_gaps:
         has_bad_data = not await _passes(_check(restic, f"--read-data-subset={plan.part}"))
-    if has_bad_data:
+    # With gaps restic's check fails anyway, and so says nothing of the other snapshots' data.
+    if has_bad_data or (has_gaps and plan.part == ALL_DATA):
         lost |= plan.damaged
         for snapshot_id in suspects - lost - plan.judged:
             if not await _passes(restic.read_through(snapshot_id)):
                 lost |= {snapshot_id}
+                has_bad_data = True
     if not plan.repair:
         return Inspection(lost, is_damaged=has_gaps or has_bad_data, has_bad_data=has_bad_data)
     if has_bad_data:

@@ -2,10 +2,10 @@
 
 A rehearsal is held back wherever a cluster acts on the world outside it:
 
-    backup targets          are read-only, which `Restic` enforces for each command
+    backup targets          are read-only, which `restic/process.py` enforces for each command
     the ACME CA, DNS hooks  `certificates/orders.py` has no agenda
     channels of alerts      `leader/alert_sender.py` has nothing due
-    floating addresses      no node is told of them, so no hook runs
+    floating addresses      no node learns of them, so no hook runs
     the original's nodes    are down from the start, so no traffic goes to them; `rpc/auth.py` refuses them
 """
 

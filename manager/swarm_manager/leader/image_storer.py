@@ -15,6 +15,7 @@ from swarm_api.node_images_pb2 import ImageSnapshotRequest
 from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import ResticError
 
+from swarm_manager.core.backups.checks import CheckPlan, image_plan
 from swarm_manager.core.cluster import stored_images as stored
 from swarm_manager.core.cluster.image_copies import Listings, needs_of
 from swarm_manager.core.state.objects import copy_of
@@ -35,7 +36,7 @@ _SNAPSHOT_ID = re.compile(r"[0-9a-f]{8,64}")  # it comes from a node, and become
 
 @dataclass
 class ImageStorer:
-    """Stores or deletes one image at a time in each target."""
+    """Stores, checks or deletes one image at a time in each target."""
 
     store: Store
     nodes: NodeCalls
@@ -43,6 +44,7 @@ class ImageStorer:
     listings: Listings
     pause_s: float
     _holders: stored.Holders = field(default_factory=dict)
+    _checked: dict[str, tuple[CheckPlan, int]] = field(default_factory=dict)  # by snapshot: see `_next_check`
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
@@ -58,6 +60,8 @@ class ImageStorer:
                 for target in _writable(self.store.snapshot):
                     if image := stored.next_work(target, int(time.time())):
                         work[target.id] = partial(self._work, target, image, term)
+                    elif image := self._unchecked(target):
+                        work[target.id] = partial(self._check, target, image, term)
                 jobs.keep(work)
                 await asyncio.sleep(max(self.pause_s, 10 * (time.thread_time() - began)))  # a pass reads all nodes
 
@@ -88,6 +92,22 @@ class ImageStorer:
             why = str(error)[:MAX_PROBLEM_LENGTH] or sources.NO_ANSWER
             outcome = StoredImage(snapshot_id=image.snapshot_id, error=why, failed_s=int(time.time()))
         await commit(self.store, term, partial(_record, target.id, image, outcome))
+
+    def _unchecked(self, target: BackupTarget) -> StoredImage | None:
+        for image in target.images:
+            is_replaceable = image.snapshot_id and not image.error and self._holders.get(stored.key_of(image))
+            if is_replaceable and self._checked.get(image.snapshot_id) != _next_check(target, image):
+                return image
+        return None
+
+    async def _check(self, target: BackupTarget, image: StoredImage, term: int) -> None:
+        """Have an image stored again that the target has lost."""
+        plan, wanted_index = _next_check(target, image)
+        found = await self.repositories.check_repository(target, stored.repository_of(image.name), plan)
+        if image.snapshot_id in found.lost:
+            outcome = StoredImage(error="It is missing or damaged in the target.", failed_s=int(time.time()))
+            await commit(self.store, term, partial(_record, target.id, image, outcome))
+        self._checked[image.snapshot_id] = plan, wanted_index
 
     async def _store_patiently(self, target: BackupTarget, image: StoredImage) -> str:
         for _ in range(_ATTEMPTS - 1):
@@ -120,6 +140,11 @@ def _record(target_id: str, image: StoredImage, outcome: StoredImage, view: View
         if stored.key_of(record) == stored.key_of(image) and record.snapshot_id == image.snapshot_id:
             record.snapshot_id, record.error, record.failed_s = outcome.snapshot_id, outcome.error, outcome.failed_s
             changes.update(target)
+
+
+def _next_check(target: BackupTarget, image: StoredImage) -> tuple[CheckPlan, int]:
+    """Return what changes when an image needs another check: each day, and when an admin asks for one."""
+    return image_plan(image.snapshot_id, int(time.time())), target.wanted_check.index
 
 
 def _writable(view: View) -> list[BackupTarget]:

@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 PIPE_BYTES = 1024 * 1024
 _UNLOCK_TIMEOUT_S = 3.0
+_READING = frozenset({"cat", "check", "dump", "list", "ls", "restore", "snapshots", "stats"})
 _MESSAGE_BYTES = 16 * 1024
 _IDLE_TRAFFIC_BYTES = 128 * 1024  # more than locks and failing requests cause while a caller waits
 _OOM_SCORE = "500"  # when memory runs out, a backup gives way to services; it would inherit the daemon's protection
@@ -117,12 +118,18 @@ class Process:
 @asynccontextmanager
 async def running(repository: ResticRepository, *arguments: str, patience_s: float) -> AsyncIterator[Process]:
     """Run a command of restic for the time of the block."""
+    if repository.read_only and not _only_reads(arguments):
+        raise ResticError(Cause.READ_ONLY, "the original cluster may still use it")
     with ExitStack() as files:
         process = _start(repository, arguments, files, patience_s)
         try:
             yield process
         finally:
             await uninterrupted(asyncio.get_running_loop().run_in_executor(None, process.end))
+
+
+def _only_reads(arguments: tuple[str, ...]) -> bool:
+    return arguments == ("version",) or (arguments[0] in _READING and "--no-lock" in arguments)
 
 
 def _start(repository: ResticRepository, arguments: tuple[str, ...], files: ExitStack, patience_s: float) -> Process:

@@ -13,7 +13,6 @@ from swarm_api.restic.process import Process, running
 
 PATIENCE_S = 300.0
 _PRUNE_PATIENCE_S = 6 * 3600.0
-_READING = frozenset({"cat", "check", "dump", "list", "ls", "snapshots", "stats"})
 _ID_DIGITS = 8  # all that 0.14 tells of a new snapshot
 
 
@@ -109,9 +108,6 @@ class Restic:
                 pass
 
     def _running(self, *arguments: str) -> AbstractAsyncContextManager[Process]:
-        only_reads = "--no-lock" in arguments and arguments[0] in _READING
-        if self._repository.read_only and not only_reads:
-            raise ResticError(Cause.READ_ONLY, "the original cluster may still use it")
         return running(self._repository, *arguments, patience_s=self._patience_s)
 
 

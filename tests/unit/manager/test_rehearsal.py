@@ -119,6 +119,7 @@ async def test_a_rehearsal_reads_its_target_and_changes_no_file(original, restor
     target = view.backup_targets["near"]
     await repositories.prepare_target(target, view)
     assert await repositories.opened(target, "cluster").load(stored.id, "dump") == b"rows"
+    assert await repositories.opened(target, "cluster").run("version")  # a node asks before a large restore
     for write in (
         repositories.ensure_repository(target, "new"),
         repositories.forget_snapshots(target, "cluster", [stored.id]),

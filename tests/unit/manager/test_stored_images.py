@@ -7,6 +7,7 @@ from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.node_backups_pb2 import StoredSnapshot
 from swarm_api.node_images_pb2 import ImageSnapshotRequest
 from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.backups.checks import Inspection
 from swarm_manager.core.cluster.image_copies import needs_of
 from swarm_manager.core.cluster.stored_images import holders_of, image_backups, reviewed
 from swarm_manager.core.overview.backups import backup_problems
@@ -51,6 +52,9 @@ class WithTarget(Machines):
 
     async def ensure_repository(self, target, path):
         pass
+
+    async def check_repository(self, target, path, plan):
+        return Inspection(plan.snapshot_ids - {snapshot_id for _, snapshot_id in self.snapshots})
 
     async def forget_snapshots(self, target, path, snapshot_ids):
         del self.snapshots[path, *snapshot_ids]
@@ -133,3 +137,16 @@ async def test_a_rehearsal_stores_nothing():
     async with machines.led():
         await until(lambda: machines.images["w1"], 30)
     assert not (machines.snapshots or machines.target.images)
+
+
+async def test_an_image_that_the_target_has_lost_is_stored_again():
+    machines = WithTarget(web(), m1={PINNED: OLD})
+    async with machines.led():
+        await until(lambda: machines.warnings() == [""], 30)
+        machines.snapshots.clear()
+        target = machines.target
+        target.wanted_check.index = machines.store.snapshot.index
+        machines.store.put(target)
+        await until(lambda: "missing or damaged" in machines.target.images[0].error, 30)
+        machines.age(0)
+        await until(lambda: machines.snapshots, 30)

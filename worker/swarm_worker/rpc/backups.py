@@ -60,7 +60,7 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     def StoreSnapshot(self, request: StoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
         """Store the files or a dump."""
-        return self._reported(request.id, partial(self._store, request))
+        return self._reported(request.id, partial(self._unlock_and_store, request))
 
     def RestoreSnapshot(self, request: RestoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
         """Restore the files or a dump."""
@@ -102,10 +102,14 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     # Storing
 
+    async def _unlock_and_store(self, request: StoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
+        """Only this machine can tell that its own locks are stale. And no task waits for a target that is down."""
+        for part in (request, *request.together):
+            await Restic(part.repository, _PROBE_PATIENCE_S).unlock()
+        return await self._store(request, meter)
+
     async def _store(self, request: StoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
         is_dump = request.HasField("dump")
-        if request.before or request.pause_task_ids:  # no task should wait for a target that is down
-            await Restic(request.repository, _PROBE_PATIENCE_S).run("cat", "config", "--no-lock")
         async with Restic(request.repository).storing(filename(is_dump=is_dump), [request.id]) as restic:
             meter.restic = restic
             with explained(request.volume, "backed up"):

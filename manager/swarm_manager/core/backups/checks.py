@@ -25,7 +25,7 @@ _INTERVAL_S = 86400
 _RETRY_S = 300
 _PART_BYTES = 512 * 1024 * 1024
 _MAX_PARTS = 256  # restic's limit
-_STATE_PARTS = 7
+_WEEKLY_PARTS = 7  # of a repository whose size is not recorded
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +98,14 @@ def series_plan(series: BackupSeries, target: BackupTarget, now_s: int) -> Check
 
 def state_plan(target: BackupTarget, now_s: int) -> CheckPlan:
     """Return what the next check of the repository with the cluster's state does."""
-    plan = _plan(target.check, target, _STATE_PARTS, now_s)
+    plan = _plan(target.check, target, _WEEKLY_PARTS, now_s)
     return replace(plan, snapshot_ids=frozenset(filter(None, [target.state.snapshot_id])))
+
+
+def image_plan(snapshot_id: str, now_s: int) -> CheckPlan:
+    """Return today's check of a stored image. It repairs, as nothing is lost while a node has the image."""
+    part = f"{now_s // _INTERVAL_S % _WEEKLY_PARTS + 1}/{_WEEKLY_PARTS}"
+    return CheckPlan(frozenset([snapshot_id]), part, repair=True)
 
 
 def note_check(
