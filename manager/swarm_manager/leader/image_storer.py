@@ -81,7 +81,7 @@ class ImageStorer:
         path, outcome = stored.repository_of(image.name), StoredImage()
         try:
             if image.snapshot_id:
-                # The mark makes an image that is needed again be stored anew, however far its deletion got.
+                # With this mark, an image that is needed after all is stored again, however far its deletion got.
                 marked = StoredImage(snapshot_id=image.snapshot_id, error="It is being deleted.")
                 await commit(self.store, term, partial(_record, target.id, image, marked))
                 await self.repositories.forget_snapshots(target, path, [image.snapshot_id])

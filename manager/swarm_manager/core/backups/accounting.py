@@ -34,10 +34,10 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
                 f"{name} {why}, so {backup} is left out; if you need it, deploy its service and run "
                 f"'{_command(view, series)}'."
             )
-        elif _began_anew(view, series, copy, record):
+        elif _began_later(view, series, copy, record):
             sentences = reply.refusals if _spans_restoration(view, record, copy.created_at) else reply.warnings
             sentences.append(
-                f"{name} began anew on {place_of(view, copy)} after {backup}; to replace these data, run "
+                f"{name} began empty on {place_of(view, copy)} after {backup}; to replace these data, run "
                 f"'{_command(view, series)}'."
             )
         else:
@@ -55,7 +55,7 @@ def unread_targets(view: View) -> Iterator[str]:
             )
 
 
-def _began_anew(view: View, series: BackupSeries, copy: Copy, record: BackupRecord) -> bool:
+def _began_later(view: View, series: BackupSeries, copy: Copy, record: BackupRecord) -> bool:
     restore, filled_s = series.restore, record.ended_s
     if restore.phase == BackupRestore.PHASE_DONE and restore.volume == name_of(series):
         filled_s = max(filled_s, restore.ended_s)

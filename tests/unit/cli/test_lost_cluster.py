@@ -1,0 +1,132 @@
+"""`backups restore --all` in a cluster that was lost at an awkward moment."""
+
+import time
+
+import pytest
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import BACKUP_TARGET, VOLUME
+from swarm_api.objects_pb2 import Restoration, VolumeMove
+from swarm_api.restic.targets import STATE_REPOSITORY
+from swarm_manager.control.backup_repositories import opened
+from swarm_manager.core.backups.restored_state import settled
+from swarm_manager.core.backups.state_copies import known_snapshots
+from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.leader.state_copier import StateCopier
+from swarm_manager.leader.target_reader import read_targets
+
+from tests.programs import needs
+from tests.unit.cli.test_backup_restores import DUMP, shop
+from tests.unit.served_cluster import in_background, on_loop
+
+__all__ = ["shop"]
+
+
+def lose_the_cluster(cluster, *objects, is_read=True):
+    """Go on as if a state with these objects had been restored, and n2 were lost."""
+
+    def restore():
+        core = cluster.core
+        restored = copy_of(core.snapshot.cluster)
+        restored.restoration.CopyFrom(Restoration(epoch=1, restored_at=core.now, taken_at={"seconds": 1}))
+        core.put(restored, *objects)
+        core.put(*(obj for obj in settled(core.snapshot, int(time.time())) if obj.id != "t1" or not is_read))
+
+    on_loop(restore)
+    cluster.lose_node("n2")
+
+
+def during_a_load(volume, series):
+    volume.data[0].state, volume.data[0].id = Copy.STATE_PLANNED, ""
+    restore = {"id": "r", "phase": "PHASE_LOADING", "volume": "shop_data", "node_id": "n2", "loads": True}
+    series.MergeFrom(BackupSeries(restore=restore))
+
+
+def during_a_move(volume, series):
+    volume.move.CopyFrom(VolumeMove(id="m", phase="PHASE_COPYING", source_node_id="n2", target_node_id="n3"))
+
+
+def during_a_backup(volume, series):
+    series.run.id = "b"
+
+
+@pytest.mark.parametrize("moment", [during_a_load, during_a_move, during_a_backup])
+def test_work_that_was_under_way_hides_no_data(shop, cluster, moment):
+    shop.start(DUMP)
+    volume, series = cluster.get(VOLUME, "shop_data"), copy_of(shop.series)
+    moment(volume, series)
+    lose_the_cluster(cluster, volume, series)
+    done = shop.restore("--all")
+    assert (done.code, {write.volume for write in shop.writes}) == (0, {"shop_data", "shop_logs"}), done.err
+    shop.runs_on(shop.new)
+    assert "shop_data is in place on n3" in shop.restore("--all").err
+
+
+def without_volume(name):
+    spec = {"annotations": {"name": name}, "owner": name, "repository": f"volumes/{name}"}
+    return BackupSeries(id=name, spec=spec, records=[{"snapshot_id": name, "target_id": "t1", "taken_s": 5}])
+
+
+def test_removed_data_are_named_and_their_remedy_works(shop, cluster):
+    shop.start()
+    cluster.put(without_volume("blog_data"))
+    cluster.lose_node("n2")
+    done = shop.restore("--all")
+    assert (done.code, "'swarm-cli backups restore blog_data'" in done.err) == (0, True)
+    assert shop.restore("blog_data").code == 0
+
+
+def test_data_that_the_state_lacks_or_that_never_got_their_backup_fail_the_command(shop, cluster):
+    shop.start()
+    series = copy_of(shop.series)
+    del series.records[:]
+    lose_the_cluster(cluster, series, without_volume("blog_data"))
+    done = shop.restore("--all")
+    assert (done.code, "Restored shop_logs" in done.out) == (1, True)
+    assert "shop_data on n2 has no backup" in done.err
+    assert "blog_data is newer than the cluster's state" in done.err
+
+
+def test_a_backup_is_not_ok_before_the_copy_of_the_state_knows_it(shop, cluster, swarm):
+    def listed(**state):
+        target = cluster.get(BACKUP_TARGET, "t1")
+        target.state.CopyFrom(type(target.state)(snapshot_id="copy", **state))
+        cluster.put(target)
+        return swarm("backups", "ls", "--format", "json").out
+
+    shop.start()
+    assert '"awaits_state": true' in listed()
+    assert '"ok"' not in listed()
+    assert "may miss the latest backup" in listed(error="The target is full.")
+    assert '"ok"' in listed(known_snapshot_ids=known_snapshots(cluster.snapshot, "t1"))
+
+
+@needs("restic")
+@pytest.mark.long
+@pytest.mark.timeout(400)
+def test_an_old_state_learns_of_later_backups(shop, cluster, tmp_path):
+    shop.start()
+    target = cluster.get(BACKUP_TARGET, "t1")
+    target.spec.url, target.credentials.passphrase = str(tmp_path), "correct horse"
+    cluster.put(target)
+
+    async def fill_the_target():
+        await opened(target, STATE_REPOSITORY).init()
+        await StateCopier(cluster).copy_to(target, cluster.term)
+        restic = opened(target, shop.series.spec.repository)
+        await restic.init()
+        return await restic.store("dump", b"unrecorded")
+
+    unrecorded = in_background(fill_the_target()).result()
+    (tmp_path / "volumes/stray/snapshots/1").mkdir(parents=True)
+    series = copy_of(shop.series)
+    del series.records[-1]
+    lose_the_cluster(cluster, series, is_read=False)
+    reader = in_background(read_targets(cluster, cluster.term))
+    done = shop.restore("--all")
+    assert reader.cancel(), reader.exception()
+    assert [write.snapshot.id for write in shop.writes] == ["newer", "newer"], done.err
+    found = shop.series.records[-1]
+    assert (found.snapshot_id, found.size_bytes, found.is_dump) == (unrecorded.id, len(b"unrecorded"), True)
+    assert "doubtful" in done.err
+    assert "volumes/stray" in done.err
