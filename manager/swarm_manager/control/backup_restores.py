@@ -1,7 +1,7 @@
 """Decides what a request restores from targets, and where (`core/backups/restores.py`)."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
@@ -21,11 +21,12 @@ from swarm_api.states import is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
 
 from swarm_manager.control.permitted import find, may_be_privileged, require, sees
-from swarm_manager.control.volume_checks import target_node
+from swarm_manager.control.volume_checks import refuse_removed, target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.loaders import loads_live
+from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
 from swarm_manager.core.backups.restore_places import (
     RestoreError,
@@ -142,11 +143,12 @@ class _Plan:
     def __init__(self, view: View, changes: ChangeSetBuilder, request: RestoreBackupsRequest) -> None:
         self._view, self._changes, self._request = view, changes, request
         self._reply, self._taken = RestoreBackupsResponse(), destinations(view)
+        self._snapshot_id = request.snapshot_id
 
     def decide(self) -> RestoreBackupsResponse:
         """Begin all that can be restored; raise RefusedError if that is nothing."""
         request, reply = self._request, self._reply
-        for group in mounted_together([self._named()] if request.volume else self._lost()):
+        for group in [self._named()] if request.volume else mounted_together(self._lost()):
             try:
                 self._add(group)
             except RestoreError as error:
@@ -155,6 +157,9 @@ class _Plan:
                 reply.refusals.append(f"{error}{left_out}")
         if not reply.restores:
             raise RefusedError(_joined([*reply.refusals, *reply.warnings, *reply.in_place]))
+        if not request.as_name:
+            records = {planned.series_id: planned.record for planned in reply.restores}
+            reply.warnings.extend(mismatch_warnings(self._view, records))
         snapshots = {planned.record.snapshot_id for planned in reply.restores}
         nodes = {planned.series_id: planned.node_name for planned in reply.restores}
         has_other_snapshots = request.confirmed and set(request.confirmed) != snapshots
@@ -163,18 +168,46 @@ class _Plan:
             raise RefusedError("The backups or the nodes have changed since you confirmed the restore; ask again.")
         return reply
 
-    def _named(self) -> Covered:
+    def _named(self) -> list[Covered]:
+        """Return the named data and, unless they get a new name, the others of their backup's moment."""
         view, request = self._view, self._request
         series = named_series(view, request.volume, request.from_node, request.snapshot_id)
+        named = self._destination(series)
+        if request.as_name:
+            return [named]
+        try:
+            record = record_at(view, series, request.at_s, request.snapshot_id)
+        except RestoreError as error:
+            raise RefusedError(str(error)) from None
+        self._snapshot_id = record.snapshot_id
+        others = {other.id for other in series_of_moment(view, record)} - {series.id}
+        return [named, *self._belonging_to(named, others)]
+
+    def _belonging_to(self, named: Covered, series_ids: set[str]) -> Iterator[Covered]:
+        """Yield the data of these series, but for those that have gone to another node or service since."""
+        view = self._view
+        present = {covered.series.id: covered for covered in covered_copies(view) if covered.series}
+        together = mounted_together([named, *(present[key] for key in series_ids & present.keys())])[0]
+        for series in (view.backup_series[key] for key in sorted(series_ids)):
+            if covered := present.get(series.id):
+                belongs = covered in together or not named.copy.node_id
+            else:  # a folder is made only for a service that has it
+                belongs = not name_of(series).startswith("/")
+            if belongs:
+                yield self._destination(series)
+
+    def _destination(self, series: BackupSeries) -> Covered:
+        view, request = self._view, self._request
         require(view, ["update"], VOLUME.noun, series.spec.owner)
         if not request.as_name:
             for covered in covered_copies(view):
                 if covered.series and covered.series.id == series.id:
                     return covered
-            if request.volume.startswith("/"):
+            if name_of(series).startswith("/"):
                 remedy = Remedy(action="Restore it as a volume.", cli="restore it into a new volume with --as NAME")
                 raise RefusedError(f"Service {series.spec.owner} no longer has the folder {request.volume}", remedy)
-        name = request.as_name or request.volume
+        name = request.as_name or name_of(series)
+        refuse_removed(view.named(VOLUME, name) or Volume())
         check_spec(spec := VolumeSpec(annotations=Annotations(name=name)))
         require(view, ["create"], VOLUME.noun, name)
         is_taken = view.named(VOLUME, name) is not None or any(name == other for other, _ in self._taken)
@@ -227,7 +260,7 @@ class _Plan:
         refuse_second(group)
         asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
         asked.live = request.live
-        asked.snapshot_id = request.snapshot_id
+        asked.snapshot_id = self._snapshot_id
         asked.node_id = self._node_for(group)
         node, begun = view.name_of_node(asked.node_id), []
         warnings = [f"Node {node} {why}; change the service." for why in misfits(view, group, asked.node_id)]

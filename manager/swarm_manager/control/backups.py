@@ -204,6 +204,8 @@ def _chosen(view: View, names: set[str]) -> list[Covered]:
     if names:
         named = [covered for covered in copies if name_of(covered.volume) in names and may("get", covered)]
         if missing := names - {name_of(covered.volume) for covered in named}:
+            if (volume := view.named(VOLUME, min(missing))) and sees(view)(volume):
+                refuse_busy(view, volume)
             raise NotFoundError(
                 f"No local volume or data folder named {min(missing)[:200]!r} has data",
                 Remedy(action="Choose one that a task has used.", cli="'swarm-cli volume ls' lists them"),

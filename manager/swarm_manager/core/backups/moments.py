@@ -1,13 +1,14 @@
 """Backups of one moment: data that a service mounts together under `stop` or `pause` are stored and kept together."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ServiceSpec
 
-from swarm_manager.core.backups.policies import Covered, with_defaults
+from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
 from swarm_manager.core.backups.restore_places import mounted_together
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -59,6 +60,30 @@ def keep_whole_moments(view: View, group: Sequence[BackupSeries]) -> None:
             if record in series.expired:
                 series.expired.remove(record)
                 series.records.insert(_place_of(record, series), record)
+
+
+def series_of_moment(view: View, record: BackupRecord) -> list[BackupSeries]:
+    """Return the series with a backup of the record's moment; none for a backup that was taken alone."""
+    candidates = sorted(view.backup_series.values(), key=name_of) if record.moment_id else []
+    return [series for series in candidates if any(other.moment_id == record.moment_id for other in series.records)]
+
+
+def latest_whole(view: View, records: Sequence[BackupRecord]) -> BackupRecord:
+    """Return the latest of these backups, or an earlier moment if the target has lost the rest of its own."""
+    if not records[-1].moment_id:
+        return records[-1]
+    whole = (record for record in reversed(records) if len(series_of_moment(view, record)) > 1)
+    return next(whole, records[-1])
+
+
+def mismatch_warnings(view: View, restored: Mapping[str, BackupRecord]) -> Iterator[str]:
+    """Warn of data that belong together and do not get one moment. `restored` has each backup by its series' id."""
+    for group in taken_together(view, covered_copies(view)):
+        records = [restored.get(covered.series.id) if covered.series else None for covered in group]
+        moments = {record.moment_id if record else "" for record in records}
+        if len(group) > 1 and any(records) and (len(moments) > 1 or "" in moments):
+            names = " and ".join(sorted(name_of(covered.volume) for covered in group))
+            yield f"{names} may not match after this restore, as it does not give them backups of one moment."
 
 
 def moment_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:

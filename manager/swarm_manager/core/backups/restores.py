@@ -27,6 +27,7 @@ from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.loaders import loader_for, loads_live
+from swarm_manager.core.backups.moments import latest_whole
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
 from swarm_manager.core.orchestrate.lost_copies import restored
@@ -52,7 +53,7 @@ def record_at(view: View, series: BackupSeries, at_s: int = 0, snapshot_id: str 
         subject = f"{name_of(series)} has only doubtful backups{' up to that time' if at_s else ''}"
         raise RestoreError(f"{subject}; to use the latest anyway, run '{command}'.")
     if early := [record for record in in_time if not record.doubts]:
-        return early[-1]
+        return latest_whole(view, early)
     oldest = datetime.fromtimestamp(records[0].taken_s, UTC)
     raise RestoreError(f"The oldest backup of {name_of(series)} is of {oldest:%Y-%m-%dT%H:%M:%SZ}; give a later time.")
 
