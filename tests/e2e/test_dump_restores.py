@@ -13,6 +13,7 @@ _DATABASE = """\
 services:
   db:
     image: postgres:local
+    environment: {PATH: &path "/usr/lib/postgresql/15/bin:/usr/local/bin:/usr/bin:/bin"}
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, start_period: 2m}
     volumes: ["data:/data", "notes:/notes", "/var/lib/gate:/gate:ro"]
     secrets: [word]
@@ -20,7 +21,7 @@ services:
   client:
     image: postgres:local
     init: true
-    environment: {PGCONNECT_TIMEOUT: 2}
+    environment: {PGCONNECT_TIMEOUT: 2, PATH: *path}
     command: [sh, -c, "while sleep 0.2; do psql -h db -Atc 'select count(*) from rows' >>/seen 2>/dev/null; done"]
 secrets:
   word: {file: passphrase}
@@ -42,7 +43,11 @@ services:
     command: sleep 1d
     volumes:
       - data:/data
-      - {type: bind, source: /var/lib/store, target: /folder, x-backup: {dump: cat /folder/f, load: cat >/folder/f}}
+      - type: bind
+        source: /var/lib/store
+        target: /folder
+        bind: {create_host_path: true}
+        x-backup: {dump: cat /folder/f, load: cat >/folder/f}
 volumes:
   data: {x-backup: {dump: cat /data/f, load: cat >/data/f}}
 """

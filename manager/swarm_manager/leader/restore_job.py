@@ -7,7 +7,7 @@ continues where the last one stopped.
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -21,6 +21,7 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
+from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
 from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
@@ -44,6 +45,7 @@ from swarm_manager.store.interface import Store
 
 _SILENCE_S = 60.0  # a node answers every second
 _TASK_TIMEOUT_S = 900.0  # for tasks to stop, or to get their image and start
+_RESTART_TIMEOUT_S = 120.0
 _POLL_INTERVAL_S = 0.1
 _ATTEMPTS = 30  # one a second: a node takes a moment to restart, or to find a new leader
 
@@ -118,8 +120,11 @@ class RestoreJobs:
         return sorted((series for series in restoring if series.restore.id == restore_id), key=name_of)
 
     async def _step(self, group: list[BackupSeries]) -> None:
-        self._check(group)
         phase = group[0].restore.phase
+        if phase == BackupRestore.PHASE_LOADING and group[0].restore.is_isolated:
+            await self._await_start(group[0])
+            return
+        self._check(group)
         if phase == BackupRestore.PHASE_STOPPING:
             await self._until(group, partial(awaited_companion, group=group))
             await self._change(group, partial(note_companions, self.store.snapshot, group))
@@ -139,16 +144,18 @@ class RestoreJobs:
         for series in group:
             check(self.store.snapshot, series.restore)
 
-    async def _until(self, group: list[BackupSeries], awaited: Callable[[View], str]) -> None:
+    async def _until(
+        self, group: list[BackupSeries], awaited: Callable[[View], str], timeout_s: float = _TASK_TIMEOUT_S
+    ) -> None:
         """Wait until `awaited` names nothing. Meanwhile its sentence is the restore's message."""
-        deadline = time.monotonic() + _TASK_TIMEOUT_S
+        deadline = time.monotonic() + timeout_s
         while why := awaited(seen := self.store.snapshot):
             self._check(group)
             await self._change(group, partial(_note_message, why))
             while True:
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 if time.monotonic() > deadline:
-                    raise RestoreError(f"It gave up after {_TASK_TIMEOUT_S / 60:.0f} minutes. {why}")
+                    raise RestoreError(f"It gave up after {timeout_s / 60:.0f} minutes. {why}")
                 if self.store.snapshot is not seen:
                     break
 
@@ -203,11 +210,23 @@ class RestoreJobs:
                         changes.follow(task)
             if restore.volume == name_of(series):
                 series.spec.node_id, series.spec.node_name = restore.node_id, view.name_of_node(restore.node_id)
-            if loads_live(restore):
+            if restore.loads:
                 restore.phase, restore.is_written = BackupRestore.PHASE_LOADING, True
             else:
                 end(restore, int(self.wall_s()))
             changes.update(series)
+
+    async def _await_start(self, series: BackupSeries) -> None:
+        """End when the service runs again, as scripts use it next. The data are restored whatever happens now."""
+        with suppress(RestoreError):
+            await self._until([series], partial(_awaited_start, series), _RESTART_TIMEOUT_S)
+
+        def conclude(current: BackupSeries) -> None:
+            if _awaited_start(series, self.store.snapshot):
+                current.restore.warnings.append(f"The service of {name_of(series)} does not run yet; check its tasks.")
+            end(current.restore, int(self.wall_s()))
+
+        await self._change([series], conclude)
 
     async def _load(self, series: BackupSeries) -> None:
         why = f"Waiting for a healthy task to load the dump of {name_of(series)}."
@@ -328,6 +347,16 @@ def _awaited_release(restore: BackupRestore, view: View) -> str:
         if volume and (restore.node_id not in volume.stopped_for or tasks_with(view, name, restore.node_id)):
             return f"Waiting for the tasks that have {name} to stop."
     return ""
+
+
+def _awaited_start(series: BackupSeries, view: View) -> str:
+    loader = loader_of(view, series, series.restore.node_id)
+    if loader is None or _load_command(series, view):
+        return ""
+    service = view.services[loader.task.service_id]
+    if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
+        return ""
+    return f"Waiting for {name_of(service)} to start on the restored data."
 
 
 def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:

@@ -184,7 +184,14 @@ def test_no_task_starts_before_a_load_has_succeeded(shop, cluster):
     assert [part.load.task_id for part in shop.staged[-1].parts] == [loader.task.id, ""]
     assert not loader.task.spec.networks
     assert "db:127.0.0.1" in loader.task.spec.container.hosts
-    shop.runs_on(shop.new)
+    assert [task.node_id for task in cluster.running("shop_db")] == [shop.new]
+
+
+def test_the_dump_of_a_stopped_service_is_restored(shop, swarm):
+    shop.start(DUMP)
+    assert swarm("service", "scale", "-d", "shop_db=0").code == 0
+    assert shop.restore("shop_data").code == 0
+    assert (shop.swaps, shop.series.restore.warnings) == (1, [])
 
 
 def test_a_load_holds_the_other_data_of_its_service_and_can_be_cancelled_until_the_swap(shop, cluster, swarm):
@@ -204,7 +211,7 @@ def test_a_load_holds_the_other_data_of_its_service_and_can_be_cancelled_until_t
     assert "too late" in swarm("backups", "cancel", "shop_data").out
     shop.swaps_slowly = False
     shop.runs_on(shop.old)
-    assert shop.series.restore.phase == shop.series.restore.PHASE_DONE
+    until(lambda: shop.series.restore.phase == shop.series.restore.PHASE_DONE)
 
 
 def test_a_load_names_the_lost_data_that_it_waits_for(shop, cluster, swarm):

@@ -8,8 +8,8 @@ Theory of operation
     are newer than any backup. From then on these are given up, and stay on their disk.
 
     The node loads a dump while COPYING, in a container that no client reaches (`loaders.py`), so its result is files
-    like any other. LOADING is for a load that needs the running task, and for nodes of an earlier release: the copy
-    then begins empty or stays as it is, and gets the dump once the task is healthy.
+    like any other, and LOADING only waits for the service to start. A load that needs the running task, or is for
+    nodes of an earlier release, happens in LOADING instead: its copy begins empty or stays as it is.
 """
 
 from collections.abc import Iterator, Sequence
@@ -107,6 +107,8 @@ def refuse_second(group: Sequence[Covered]) -> None:
 
 def _require_loader(view: View, covered: Covered) -> None:
     subject, service = f"The backup of {name_of(covered.volume)} is a dump", view.named(SERVICE, covered.service)
+    if covered.volume.data and not covered.copy.node_id:
+        raise RestoreError(f"{subject}, and no task has got the new volume yet; see what its service waits for.")
     if service is None or covered.policy is None or not covered.policy.load.command:
         raise RestoreError(
             f"{subject}; deploy its service with 'load' in x-backup, or restore it under a new name to get the file."
