@@ -24,11 +24,11 @@ from swarm_manager.control.volume_checks import (
 )
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored, tasks_given_up
+from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, note_given_up, place_of
-from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.volume_work import Work
-from swarm_manager.core.schedule.ways_out import nodes_with_other_data, restore_command
+from swarm_manager.core.schedule.ways_out import restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.authorization import grants
@@ -67,34 +67,26 @@ def restore_place(view: View, volume: Volume, node: str, source: str, *, is_writ
             raise unreachable(view, volume, chosen_copy(view, volume, node_id, "--node"))
         return RestorePlace(node_id, node_id)
     refuse_taken_place(view, volume, target_node(view, node_id))
-    _refuse_second_anonymous(view, volume, node_id)
     source_id = _replaced_copy(view, volume, source_id)
-    if (replaced := copy_on(volume, source_id)) is not None:
-        _refuse_split(view, volume, replaced, node_id)
+    _refuse_conflict(view, volume, copy_on(volume, source_id) or Copy(), node_id)
     return RestorePlace(node_id, source_id)
 
 
-def _refuse_second_anonymous(view: View, volume: Volume, node_id: str) -> None:
-    """A global service's volume belongs to the task of its node, where it would hide the one that this task has."""
-    for other_id in sorted(view.volumes_by_heir.get(volume.anonymous.heir, ())):
-        other = view.volumes[other_id]
-        is_rival = other.id != volume.id and other.anonymous.target == volume.anonymous.target
-        if is_rival and not volume.anonymous.slot and slot_of(view, other) == (0, node_id):
-            node = view.name_of_node(node_id)
-            cli = f"get the files in a new volume with 'swarm-cli volume restore --node {node} NEW_NAME FILE'"
-            raise RefusedError(
-                f"The global service of this volume has other data at {volume.anonymous.target} on {node}",
-                Remedy(action="Restore it under a new name.", cli=cli, rpc="RestoreVolume"),
-            )
-
-
-def _refuse_split(view: View, volume: Volume, copy: Copy, node_id: str) -> None:
-    tasks, name = tasks_of_copy(view, volume, copy), name_of(volume)
-    if (node_ids := nodes_with_other_data(view, volume, tasks)) and node_id not in node_ids:
-        cli = f"restore it there with '{restore_command(view, volume, copy, tasks)}'"
+def _refuse_conflict(view: View, volume: Volume, replaced: Copy, node_id: str) -> None:
+    tasks = tasks_of_copy(view, volume, replaced)
+    conflict = conflict_on(view, volume, node_id, tasks)
+    if conflict and conflict.cause is Cause.HIDES:
+        node = view.name_of_node(node_id)
+        cli = f"get the files in a new volume with 'swarm-cli volume restore --node {node} NEW_NAME FILE'"
         raise RefusedError(
-            f"The tasks that mount {name} have their other data on {min(map(view.name_of_node, node_ids))}",
-            Remedy(action="Restore it there.", cli=cli, rpc="RestoreVolume", target=name),
+            f"The global service of this volume has other data at {volume.anonymous.target} on {node}",
+            Remedy(action="Restore it under a new name.", cli=cli, rpc="RestoreVolume"),
+        )
+    if conflict:
+        cli = f"restore it there with '{restore_command(view, volume, replaced, tasks)}'"
+        raise RefusedError(
+            f"The tasks that mount {name_of(volume)} have their other data on {conflict.other_node}",
+            Remedy(action="Restore it there.", cli=cli, rpc="RestoreVolume", target=name_of(volume)),
         )
 
 

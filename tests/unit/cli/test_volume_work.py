@@ -225,3 +225,12 @@ def test_a_moment_that_has_lost_a_part_is_restored_only_by_name(two_moments, clu
     cluster.put(log)
     assert "may not match" in two_moments.run("backups restore --dry-run shop_data --snapshot 00000003").err
     assert planned(two_moments, "shop_data") == {"shop_data": "00000001", "shop_log": "00000002"}
+
+
+def test_a_drain_that_is_to_move_a_volume_does_not_strand_it_during_its_backup(shop, cluster):
+    shop.start("true", "true")
+    shop.must("service rm shop_web")
+    cluster.add_node("n2")
+    shop.hang_backup()
+    assert "A backup of shop_data is under way" in shop.run("node drain --move-volumes n1").err
+    assert cluster.running("shop_db")

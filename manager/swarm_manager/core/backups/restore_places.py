@@ -11,10 +11,10 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
+from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
-from swarm_manager.core.schedule.copies import Copy, copy_on, place_of
+from swarm_manager.core.schedule.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import services_of
-from swarm_manager.core.schedule.ways_out import nodes_with_other_data
 from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -128,17 +128,18 @@ def misfits(view: View, group: Sequence[Covered], node_id: str) -> Iterator[str]
 
 
 def _conflicts(view: View, group: Sequence[Covered], taken: set[tuple[str, str]], node_id: str) -> Iterator[str]:
+    absent = {other for other in view.nodes if not is_up(view, other)}
     for covered in group:
         volume, name = covered.volume, name_of(covered.volume)
         if (name, node_id) in taken:
             yield f"gets {name} from another restore"
         if node_id == covered.copy.node_id:
             continue
-        if copy_on(volume, node_id) or any(leftover.node_id == node_id for leftover in volume.leftovers):
+        conflict = conflict_on(view, volume, node_id, _tasks(view, covered), absent)
+        if conflict and conflict.cause is Cause.SPLITS:
+            yield f"lacks the data that are mounted with {name}, which are on {conflict.other_node}"
+        elif conflict:
             yield f"has other data of {name}"
-        others = {other for other in nodes_with_other_data(view, volume, _tasks(view, covered)) if is_up(view, other)}
-        if others and node_id not in others:
-            yield f"lacks the data that are mounted with {name}, which are on {min(map(view.name_of_node, others))}"
 
 
 def _tasks(view: View, covered: Covered) -> list[Task]:

@@ -3,14 +3,13 @@
 from collections.abc import Iterator, Sequence
 
 from swarm_api.control_pb2 import MoveVolumesRequest
-from swarm_api.kinds import TASK, VOLUME, name_of
+from swarm_api.kinds import TASK, VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
-from swarm_api.states import has_options, is_folder
+from swarm_api.states import has_options, is_folder, is_moving
 
 from swarm_manager.core.node_changes.impact import NodeChanges, Stranded
 from swarm_manager.core.orchestrate.volume_moves import finish, obstacles, writers
 from swarm_manager.core.schedule.copies import copy_on
-from swarm_manager.core.schedule.volume_work import work_on
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -23,7 +22,7 @@ def evacuation(view: View, changes: NodeChanges, stranded: Sequence[Stranded]) -
     targets = [node_id for node_id, facts in view.facts.items() if node_id not in changes and not facts.refusal]
     for source in sorted(node_id for node_id in changes if not view.node_is_gone(node_id)):
         volumes = [found.volume for found in stranded if found.node_id == source and found.services]
-        for group in _mounted_together([volume for volume in volumes if _can_move(view, volume)], source):
+        for group in _mounted_together(list(filter(_can_move, volumes)), source):
             for target in sorted(targets, key=lambda node_id: (txn.load_of(node_id).tasks, node_id)):
                 if _try_move(txn, group, VolumeMove(source_node_id=source, target_node_id=target)):
                     names = sorted(name_of(view.volumes[volume_id]) for volume_id in group)
@@ -33,8 +32,8 @@ def evacuation(view: View, changes: NodeChanges, stranded: Sequence[Stranded]) -
                     break
 
 
-def _can_move(view: View, volume: Volume) -> bool:
-    return not (is_folder(volume) or has_options(volume) or work_on(view, volume))
+def _can_move(volume: Volume) -> bool:
+    return not (is_folder(volume) or has_options(volume) or is_moving(volume) or is_removed(volume))
 
 
 def _mounted_together(volumes: Sequence[Volume], node_id: str) -> list[set[str]]:
