@@ -52,7 +52,8 @@ class StateCopier:
                 for target in self._store.snapshot.backup_targets.values():
                     if target.read_only or target.is_unread:
                         continue
-                    if left_s := wait_s(target.state, digest, time.time()):
+                    left_s = wait_s(target.state, digest, time.time())
+                    if left_s and not is_wanted(target.check, target):
                         pause_s = min(pause_s, left_s)
                     elif target.id not in busy:
                         copied[target.id] = target
