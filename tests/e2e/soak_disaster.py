@@ -107,7 +107,7 @@ class Drill:
                 window_s = self.took_s["restore"] / 2
             elif moment == "during a move":
                 self.cli("node", "update", "--label-add", "db=yes", "n1")
-                self.cli("volume", "move", "--detach", "shop_data", self._other_host().name)
+                self.cli("volume", "move", "--detach", "shop_data", "n1")
                 window_s = 5.0
             if moment in ("during a restore", "during a move"):
                 pool.submit(self.cli, "backup-target", "sync")  # as the hourly copy of the state may fall here
@@ -123,11 +123,12 @@ class Drill:
         self.swarm.form()
         self.cli("backups", "restore", "--all", "--yes")
 
-    def remove_lost_nodes(self) -> None:
+    def tidy_up(self) -> None:
+        """Remove the lost nodes, and have the database where the next round loses it."""
         self.cli("node", "rm", *(node["id"] for node in self.swarm.nodes() if node["status"]["state"] != "ready"))
-
-    def _other_host(self) -> Host:
-        return self.manager if self.premises.only("db").host is self.worker else self.worker
+        if self.premises.only("db").host is self.manager:
+            self.cli("volume", "move", "shop_data", "n2")
+        self.cli("node", "update", "--label-add", "db=no", "n1")
 
     def _replace(self, lost: list[Host]) -> None:
         in_parallel(Host.destroy, lost)
@@ -168,6 +169,6 @@ def test_the_shop_comes_back(seed: int, intact: list[Drill], passed: list[int], 
         print(drill.swarm.describe(30))
         print(drill.swarm.cli("stack", "ps", "--no-trunc", "shop", check=False).stdout)
         raise
-    drill.remove_lost_nodes()
+    drill.tidy_up()
     passed.append(seed)
     intact.append(drill)
