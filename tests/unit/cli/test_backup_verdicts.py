@@ -36,7 +36,7 @@ def merge(shop, **fields):
     on_loop(change)
 
 
-def make_anew(shop):
+def replace_data(shop):
     volume = copy_of(shop.cluster.get(VOLUME, "shop_data"))
     volume.data[0].created_at.seconds += 1
     volume.data[0].id = ""
@@ -127,7 +127,7 @@ def test_a_collapsed_backup_stays_doubtful_until_it_is_accepted(shop, swarm):
 def test_other_data_are_doubtful_until_a_good_backup_is_restored(shop, swarm):
     shop.start("{keep: 1}")
     swarm("backups", "run")
-    make_anew(shop)
+    replace_data(shop)
     assert state(swarm).startswith("other data")
     assert "other data" in swarm("backups", "run").err
     assert recorded(shop) == [1, 2]
@@ -135,7 +135,7 @@ def test_other_data_are_doubtful_until_a_good_backup_is_restored(shop, swarm):
     merge(shop, restore={"id": "r", "volume": "shop_data", "snapshot_id": "00000001", **done})
     until(lambda: not alerts(shop))
     assert swarm("backups", "run").err == ""
-    make_anew(shop)
+    replace_data(shop)
     assert "other data" in swarm("backups", "run").err
 
 

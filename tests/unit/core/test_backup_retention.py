@@ -49,7 +49,7 @@ def test_doubtful_backups_expire_only_each_other():
         pytest.param("/data", "", 1, False, id="folder restored"),
     ],
 )
-def test_other_data_are_told_from_the_same_in_another_place(name, identity, created_ns, is_other):
+def test_other_data_differ_from_the_same_in_another_place(name, identity, created_ns, is_other):
     baseline = {"copy": {"id": "a", "created_ns": 1}}
     series = BackupSeries(spec={"annotations": {"name": name}}, records=[{}], baseline=baseline)
     assert has_other_data(series, CopyMark(id=identity, created_ns=created_ns)) == is_other

@@ -57,7 +57,7 @@ def note_doubts(group: Sequence[BackupSeries], records: Mapping[str, BackupRecor
 def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     """Yield a sentence for each way in which the backup of the series' run differs from what is expected."""
     if has_other_data(series, record.copy):
-        yield "It is of other data than the last good backup: they were deleted or given up, and made anew."
+        yield "It is of other data than the last good backup: they were deleted or given up, and made again."
     if series.run.policy.HasField("dump") and not record.is_dump:
         yield "It has files in place of a dump, because no task of the service ran."
     expected_bytes = _expected_bytes(series, record)

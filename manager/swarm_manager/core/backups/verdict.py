@@ -168,7 +168,7 @@ def _of_schedule(
             action="Restore the old data, or take a backup of the new ones and accept it.",
             cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",
         )
-        yield Fault("other data", "The data were made anew after the last good backup.", remedy, SEVERITY_WARNING)
+        yield Fault("other data", "The data were replaced after the last good backup.", remedy, SEVERITY_WARNING)
 
 
 def _place(series: BackupSeries) -> str:
