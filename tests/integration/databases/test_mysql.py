@@ -6,6 +6,8 @@ from swarm_api.specs_pb2 import BackupPolicy
 from tests.integration.databases.programs import from_conda_forge, from_debian, libraries
 from tests.integration.databases.server import PASSWORD, Server
 
+pytestmark = pytest.mark.timeout(600)  # the first run downloads the server
+
 SHOP = """
 CREATE DATABASE `-an ``odd`` *one` CHARACTER SET latin1;
 CREATE DATABASE shop CHARACTER SET utf8mb4;

@@ -9,6 +9,8 @@ from swarm_api.specs_pb2 import BackupPolicy
 from tests.integration.databases.programs import from_debian, libraries
 from tests.integration.databases.server import PASSWORD, Server
 
+pytestmark = pytest.mark.timeout(600)  # the first run downloads the server
+
 SHOP = r"""
 CREATE ROLE reports LOGIN PASSWORD 'theirs';
 CREATE ROLE "Shop Staff" ROLE reports;
@@ -103,7 +105,8 @@ def test_a_new_server_with_another_password_gets_everything_after_its_setup(shop
         pytest.param("pg_dumpall --clean | gzip", marks=pytest.mark.soak),
     ],
 )
-def test_the_dump_of_an_earlier_command_loads_after_a_migration_and_without_its_roles(shop, command):
+def test_the_dump_of_an_earlier_command_loads_after_a_migration_and_without_its_roles(shop, command, monkeypatch):
+    monkeypatch.setitem(shop.env, "PGDATABASE", "shop")
     before, dump = shop.content("pg_dump shop"), shop.output(command)
     shop.sql(MIGRATION + 'ALTER ROLE reports RENAME TO one; ALTER ROLE "Shop Staff" RENAME TO two;')
     shop.load(dump)
@@ -111,9 +114,18 @@ def test_the_dump_of_an_earlier_command_loads_after_a_migration_and_without_its_
     shop.load(shop.backup)
 
 
+def test_the_archive_of_the_default_database_loads_after_a_migration(shop):
+    shop.sql("CREATE TABLE rows (id int PRIMARY KEY); INSERT INTO rows VALUES (1);")
+    archive = shop.output("pg_dump --format=custom --compress=0 postgres")
+    shop.sql("CREATE TABLE notes (id int REFERENCES rows); DELETE FROM rows;")
+    shop.load(archive)
+    assert shop.sql("SELECT id, to_regclass('notes') FROM rows; DROP TABLE rows;") == b"1|\n"
+
+
 def test_a_bad_dump_fails(shop):
     archive = shop.output("pg_dump --format=custom shop")
     assert "is no dump of PostgreSQL" in shop.failure("load", gzip.compress(b""))
+    assert "set PGDATABASE" in shop.failure("load", shop.output("pg_dump shop"))
     assert "end of file" in shop.failure("load", archive[:-500])
     assert "cut short" in shop.failure("load", shop.backup[: shop.backup.index(b"\n500\n")])
     assert "unique index" in shop.failure("load", shop.backup.replace(b"\n500\n", b"\n501\n"))

@@ -8,6 +8,8 @@ from swarm_api.specs_pb2 import BackupPolicy
 from tests.integration.databases.programs import from_conda_forge, from_debian, libraries
 from tests.integration.databases.server import PASSWORD, Server
 
+pytestmark = pytest.mark.timeout(600)  # the first run downloads the server
+
 KEYS = 'SET text "a\\x00\\xff"\nEXPIREAT text 4000000000\nSELECT 3\nRPUSH list a b\n'
 CONTENT = "DBSIZE\nGET text\nEXPIRETIME text\nSELECT 3\nLRANGE list 0 -1\n"
 EXPECTED = b"1\na\x00\xff\n4000000000\nOK\na\nb\n"

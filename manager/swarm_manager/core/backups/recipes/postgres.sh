@@ -80,9 +80,15 @@ ALTER ROLE CURRENT_USER RESET ALL;
 SQL
 }
 
+# Such a dump does not name its database. Loaded into the wrong one, it would seem to be restored.
 load_into_default_database() {
     database=$(setting PGDATABASE POSTGRES_DB)
     database=${database:-$PGUSER}
+    others=$(echo "SELECT 1 FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('postgres', :'name')" |
+        sql -v name="$database")
+    if [ -n "$others" ] && [ -z "${PGDATABASE:-}" ]; then
+        fail "The dump does not say which of the server's databases it holds; set PGDATABASE in the service"
+    fi
     sql -v name="$database" <<'SQL'
 DROP DATABASE IF EXISTS :"name";
 CREATE DATABASE :"name" TEMPLATE template0;
