@@ -81,7 +81,7 @@ def _is_for_another_tool(value: Any) -> bool:
 
 def _policy(section: Section) -> BackupPolicy:
     policy = BackupPolicy(
-        database=section.parse("database", _database),
+        database=section.parse("database", _database) or BackupPolicy.DATABASE_UNSPECIFIED,
         target=section.parse("target", _text) or "",
         schedule=section.parse("schedule", _text) or "",
         time_zone=section.parse("timezone", _text) or "",
