@@ -55,6 +55,7 @@ EPISODES = (
     "target-down; back-up; target-up",
     "lose-node {delay}",
     "lose-cluster",
+    "lose-node {delay}; lose-cluster",
 )
 WORDS = {
     "mount": ("volume", "volume", "volume", "short", "long", "short-everywhere", "long-everywhere"),
