@@ -14,14 +14,34 @@ from swarm_api.backups_pb2 import (
     RunBackupsResponse,
 )
 from swarm_api.backups_pb2_grpc import BackupsStub
-from swarm_api.client._backup_files import BackupFiles
 from swarm_api.client.channel import ManagerConnection, answers_of
 from swarm_api.client.compat._verdicts import add_verdict
+from swarm_api.client.errors import StreamBrokenError
 from swarm_api.ids import new_id
-from swarm_api.volumes_pb2 import ReadBackupRequest
+from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest, ReadBackupResponse
 from swarm_api.volumes_pb2_grpc import VolumesStub
 
 _POLL_INTERVAL_S = 0.2
+
+
+class BackupFiles:
+    """The parts of the files at or below `path`, in the backup that `record` describes.
+
+    They can be iterated once, and are complete only if that ends without an error.
+    """
+
+    def __init__(self, answers: Iterator[ReadBackupResponse]) -> None:
+        first = next(answers, ReadBackupResponse())
+        self._answers = answers
+        self.record = first.record
+        self.path = first.path
+
+    def __iter__(self) -> Iterator[FilePart]:
+        answer = ReadBackupResponse()
+        for answer in self._answers:
+            yield from answer.chunk.parts
+        if not answer.chunk.is_last:
+            raise StreamBrokenError("The backup ended before its last file; try again.")
 
 
 class Backups:

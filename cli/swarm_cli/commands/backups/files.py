@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.client._backup_files import BackupFiles
+from swarm_api.client.backups import BackupFiles
 from swarm_api.text.sizes import size
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest
 
