@@ -143,7 +143,8 @@ def _doubtful(view: View, request: AcceptBackupRequest) -> tuple[BackupSeries, B
     doubtful = [(series, record) for series, record in found if record.doubts]
     if not doubtful:
         what = f"Snapshot {request.snapshot_id}" if request.snapshot_id else "The latest backup"
-        raise RefusedError(f"{what} of {request.volume} is not doubtful, so there is nothing to accept.")
+        remedy = Remedy(action="Choose a doubtful one.", cli="name a doubtful one with --snapshot")
+        raise RefusedError(f"{what} of {request.volume} is not doubtful, so there is nothing to accept", remedy)
     if len(doubtful) > 1:
         listed = first_few([f"{record.snapshot_id} on {record.node_name}" for _, record in doubtful])
         remedy = Remedy(action="Name one of these snapshots.", cli="name one with --snapshot")

@@ -81,7 +81,7 @@ class VolumeDataRpcs:
     async def ReadBackup(self, request: ReadBackupRequest) -> AsyncIterator[bytes]:
         """Relay files of a backup to those who could also mount its volume."""
         view = await self._store.catch_up()
-        series = named_series(view, request.volume, request.from_node)
+        series = named_series(view, request.volume, request.from_node, request.snapshot_id)
         self._require_throughout("use", series.spec.owner)
         record, node_id, for_node = plan_reading(view, series, request, self._store.raft.node_id)
         what = f"{record.snapshot_id}:/{for_node.path.decode(errors='replace')}"

@@ -12,6 +12,7 @@ from swarm_api.backup_target_state_pb2 import StateBackup
 from swarm_api.client.user_token import read_user_token
 from swarm_api.kinds import KINDS
 from swarm_api.security.identity import fingerprint
+from swarm_manager.core.backups.state_copies import known_snapshots
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.leader.backup_runner import BackupRunner
@@ -92,7 +93,9 @@ class Shop:
         async for _ in self.cluster.follow(self.cluster.snapshot.index, idle_s=0.1):
             view = self.cluster.snapshot
             for target in map(copy_of, view.backup_targets.values()):
-                if target.state.index < target.state.wanted_index:
+                known = known_snapshots(view, target.id)
+                if target.state.index < target.state.wanted_index or target.state.known_snapshot_ids != known:
+                    target.state.known_snapshot_ids[:] = known
                     target.state.MergeFrom(StateBackup(snapshot_id="state", taken_s=int(time.time()), index=view.index))
                     self.cluster.put(target)
 
