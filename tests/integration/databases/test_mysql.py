@@ -122,6 +122,14 @@ def test_a_new_server_without_password_gets_everything_after_its_setup_and_keeps
         assert new.sql("SELECT 1", "healthcheck", str(new.port)) == b"1\n"
 
 
+def test_root_does_not_stay_without_password_after_an_interrupted_setup(shop):
+    before = shop.sql(CONTENT)
+    shop.sql("CREATE USER root@'127.0.0.2'; ALTER USER root@localhost IDENTIFIED BY ''")
+    shop.load(shop.backup)
+    assert shop.sql(CONTENT) == before
+    assert b"Access denied" in shop.run(shop.client, "-uroot", check=False).stderr
+
+
 def test_the_user_of_the_image_stands_in_for_a_root_with_a_random_password(shop, monkeypatch):
     before = shop.sql(CONTENT)
     variables = {"RANDOM_ROOT_PASSWORD": "yes", "USER": "app", "PASSWORD": "theirs"}

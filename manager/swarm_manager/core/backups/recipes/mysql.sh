@@ -105,8 +105,11 @@ load_script() {
     if [ "$user" = root ]; then
         tables=$(account_tables)
         set -- $tables
-        echo "CREATE TEMPORARY TABLE mysql.kept_logins AS SELECT * FROM mysql.$1
-            WHERE user = 'healthcheck' OR (user = 'root' AND host = 'localhost');"
+        kept="user = 'healthcheck'"
+        if [ "$MYSQL_PWD" = "$root_password" ]; then # an interrupted setup leaves root without its password
+            kept="$kept OR (user = 'root' AND host = 'localhost')"
+        fi
+        echo "CREATE TEMPORARY TABLE mysql.kept_logins AS SELECT * FROM mysql.$1 WHERE $kept;"
     fi
     echo 'SET autocommit = 1, foreign_key_checks = 0;'
     $prepare
@@ -130,9 +133,10 @@ drop_everything() {
 
 drop_accounts() {
     for table in ${tables:-}; do
-        column=user
-        [ "$table" != role_edges ] || column=to_user
-        echo "DELETE FROM mysql.$table WHERE $column NOT IN ('root', 'mariadb.sys') AND $column NOT LIKE 'mysql.%';"
+        account="CONCAT(user, '@', host)"
+        [ "$table" != role_edges ] || account="CONCAT(to_user, '@', to_host)"
+        echo "DELETE FROM mysql.$table
+            WHERE $account NOT IN ('root@localhost', 'mariadb.sys@localhost') AND $account NOT LIKE 'mysql.%';"
     done
 }
 
