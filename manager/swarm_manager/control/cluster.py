@@ -217,7 +217,7 @@ def _go_live(view: Snapshot, cluster: Cluster, changes: ChangeSetBuilder) -> Non
     if not grants(view).is_admin:
         raise DeniedError("only an admin can turn a rehearsal into the real cluster")
     if not is_rehearsal(view):
-        raise RefusedError("This cluster is no rehearsal, so it is live already.")
+        raise RefusedError("This cluster is no rehearsal, and live already; check that you are on the right one.")
     cluster.ClearField("rehearsal")
     for target in map(copy_of, view.backup_targets.values()):
         target.read_only = False

@@ -65,9 +65,9 @@ def checked_targets(view: View, series: BackupSeries) -> list[BackupTarget]:
 def is_check_due(series: BackupSeries, targets: Iterable[BackupTarget], now_s: int) -> bool:
     """Say whether the series' repositories need a check now."""
     check = series.check
-    if check.snapshot_id != _latest_id(series) or _has_failed_test(series):
+    if check.snapshot_id != _latest_id(series) or _has_failed_test(series, now_s):
         return True
-    if check.ended_s < series.last.ended_s and _tells_of_damage(series.last.error):
+    if check.ended_s < series.last.ended_s <= now_s and _tells_of_damage(series.last.error):
         return True
     for target in targets:
         was_updated = check.index < target.state.wanted_index
@@ -88,7 +88,7 @@ def series_plan(series: BackupSeries, target: BackupTarget, now_s: int) -> Check
     size_bytes = max(record.size_bytes for record in records) + sum(record.added_bytes for record in records[1:])
     parts = min(ceil(size_bytes / _PART_BYTES) or 1, _MAX_PARTS)
     plan = _plan(series.check, target, parts, now_s, series.since_s)
-    if (_has_failed_test(series) or _tells_of_damage(series.prune_error)) and not plan.has_bad_data:
+    if (_has_failed_test(series, now_s) or _tells_of_damage(series.prune_error)) and not plan.has_bad_data:
         plan = replace(plan, part=ALL_DATA)
     if plan.has_bad_data and not series.check.is_incomplete:
         earlier = (record for record in records if record.ended_s < series.check.ended_s)
@@ -181,8 +181,8 @@ def _error(target: str, found: Inspection, needed: frozenset[str]) -> str:
     )
 
 
-def _has_failed_test(series: BackupSeries) -> bool:
-    return bool(series.test.error) and series.check.ended_s < series.test.ended_s
+def _has_failed_test(series: BackupSeries, now_s: int) -> bool:
+    return bool(series.test.error) and series.check.ended_s < series.test.ended_s <= now_s
 
 
 def _tells_of_damage(error: str) -> bool:
