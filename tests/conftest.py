@@ -23,6 +23,7 @@ E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a mach
 SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/", "tests/e2e/docker_api/")
 #: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
 LONGEST_FILES = (
+    "test_backup_manual",
     "test_shop", "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",
     "test_engine_versions", "test_disaster", "test_membership", "test_into_containers", "test_tutorial", "test_upgrade",
     "test_leader_dies_inside", "test_moving", "test_secrets", "test_main_job", "test_compose", "test_logs",

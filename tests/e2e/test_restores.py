@@ -60,8 +60,6 @@ def test_data_move_from_a_lost_node_whose_copy_stays_aside(testbed: Testbed):
     assert old.name in cli("volume", "ls")
 
     in_task(new, "echo wrong | tee /data/f /folder/f", "wrong")
-    cli("backups", "restore", "app_data", "--as", "app_look")
-    assert in_volume(new, "app_look") == "saved\n"
     cli("backups", "restore", "/var/lib/shop", "--yes")
     in_task(new, "cat /data/f /folder/f", "wrong saved")
 

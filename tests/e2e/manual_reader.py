@@ -1,0 +1,59 @@
+"""Types the commands of pages of the manual on hosts, and knows which ones it has left out."""
+
+import os
+import pty
+import re
+import subprocess
+import time
+from pathlib import Path
+
+from testbed.host import Host
+from tests import manual
+
+DEADLINE_S = 300
+_BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
+_INLINE_COMMAND = re.compile(r"`((?:swarm-cli|restic)\s[^`]+)`")
+
+
+class Reader:
+    """Works in one folder, which all hosts see. `own_values` replace the examples' addresses and placeholders."""
+
+    def __init__(self, pages: list[str], folder: Path) -> None:
+        self.folder = folder
+        self.own_values: dict[str, str] = {}
+        text = "\n".join(map(manual.read, pages))
+        self.left_out = _BLOCK.findall(text) + _INLINE_COMMAND.findall(text)
+
+    def save(self, link: str, name: str) -> None:
+        """Write the first block of a section to a file."""
+        (self.folder / name).write_text(self._take(link, 0))
+
+    def follow(self, link: str, host: Host, block: int = 0) -> str:
+        """Run a block of a section, confirm what it asks, and return its output. Each command must succeed."""
+        script = self._take(link, block)
+        for example, value in self.own_values.items():
+            script = script.replace(example, value)
+        began = time.monotonic()
+        keyboard, terminal = pty.openpty()
+        try:
+            os.write(keyboard, b"y\n" * len(script.splitlines()))
+            done = subprocess.run(
+                host.exec_argv(["bash", "-e", "-o", "pipefail", "-c", f"cd {self.folder}\n{script}"]),
+                env=host.environment(),
+                stdin=terminal,
+                capture_output=True,
+                text=True,
+                timeout=DEADLINE_S,
+                check=False,
+            )
+        finally:
+            os.close(keyboard)
+            os.close(terminal)
+        print(f"--- {host.name}, {time.monotonic() - began:.0f} s\n{script}{done.stdout}{done.stderr}", flush=True)
+        assert done.returncode == 0, f"{link}: {done.stderr}"
+        return done.stdout
+
+    def _take(self, link: str, number: int) -> str:
+        block: str = _BLOCK.findall(manual.read(link))[number]
+        self.left_out.remove(block)
+        return block
