@@ -13,6 +13,7 @@ KNOWN = {
     "every node has the folder": "set-up short-everywhere live daily; lose-node 0",
     "a folder in the long form loses its node": "set-up long dump daily; lose-node 0",
     "or is restored in place": "set-up long live daily; wipe",
+    "the cluster is lost while the stack is down": "set-up short live last; down; wait 30; lose-cluster",
 }
 
 

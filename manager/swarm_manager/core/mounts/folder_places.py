@@ -349,6 +349,8 @@ class _FolderPlacer:
         )
 
     def _object_if_lost(self, service: str, path: str) -> None:
+        if tied_copies(self._view, path, service):  # it waits for a restore, which needs it deployed
+            return
         if own := self._on_removed_nodes(service, path):
             self._findings.objections.append(
                 f"Service {service} does not get the folder {path} that it had on the removed node "
