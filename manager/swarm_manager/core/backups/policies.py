@@ -91,7 +91,7 @@ def _candidates(view: View, volume: Volume, named: list[BackupSeries]) -> list[B
     origin = volume.anonymous
     if named or not origin.heir or origin.heir != origin.service:
         return named
-    # The engine names each anonymous volume anew, but for a stack's user it is the same slot and path.
+    # Each anonymous volume has a new name, but for a stack's user it is the same slot and path.
     users = {user for copy in volume.data for user in copy.users}
     node_ids = {copy.node_id for copy in volume.data}
     return [
