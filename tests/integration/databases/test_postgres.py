@@ -122,6 +122,11 @@ def test_the_archive_of_the_default_database_loads_after_a_migration(shop):
     assert shop.sql("SELECT id, to_regclass('notes') FROM rows; DROP TABLE rows;") == b"1|\n"
 
 
+def test_the_variables_of_clients_do_for_an_image_without_the_official_ones(shop, monkeypatch):
+    monkeypatch.setattr(shop, "env", shop.login)
+    assert b"CREATE ROLE reports;" in shop.dump()
+
+
 def test_a_bad_dump_fails(shop):
     archive = shop.output("pg_dump --format=custom shop")
     assert "is no dump of PostgreSQL" in shop.failure("load", gzip.compress(b""))
