@@ -39,6 +39,7 @@ from swarm_manager.core.backups.state_copies import awaits_state, lagging_target
 from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.cluster.stored_images import image_backups
+from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal
 from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -92,6 +93,8 @@ class BackupsRpcs(ServicerBase):
         """Ask the leader's loop for backups. One that is under way lacks the latest writes, so it is only named."""
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RunBackupsResponse:
+            if is_rehearsal(view):
+                raise RefusedError(REHEARSAL)
             reply = RunBackupsResponse()
             for group in _groups(view, set(map(data_name, request.volumes))):
                 _ask_for(view, changes, group, request.target, reply)

@@ -179,3 +179,15 @@ def test_wrong_policies_are_refused(shop):
     }.items():
         assert words in shop.deploy(policy, "  app: {image: app, volumes: ['data:/d']}\n").err, policy
     assert not shop.core.snapshot.services
+
+
+def test_a_rehearsal_takes_no_backup_until_it_goes_live(shop, swarm):
+    shop.start("{keep: 1}")
+    cluster = copy_of(shop.core.snapshot.cluster)
+    cluster.rehearsal.SetInParent()
+    on_loop(shop.core.put, cluster)
+    assert swarm("backups", "run", "-d").code == 1
+    info = swarm("info")
+    assert "is a rehearsal" in info.out + info.err
+    assert swarm("cluster", "go-live", "--yes").code == 0
+    assert swarm("backups", "run", "-d").code == 0
