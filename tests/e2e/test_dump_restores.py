@@ -79,7 +79,7 @@ class App:
         return self.node.run(["sh", "-c", script]).stdout
 
     def inside(self, service, script):
-        return self.cli("exec", "-T", f"app_{service}.1", "sh", "-c", script).strip()
+        return self.swarm.cli("exec", "-T", f"app_{service}.1", "sh", "-c", script).stdout.strip()
 
     def until(self, probe, what):
         self.swarm.wait(probe, what, DEADLINE_S)

@@ -121,13 +121,16 @@ class DumpLoads(BackupHooks):
         return order
 
     async def _other_mount(self, mount: Mount) -> Mount | None:
-        """Put an anonymous volume in the place of one that is missing, or is something else than the spec says."""
-        if not is_local(mount) or mount.volume_driver_opts:
+        """Make no new local volume, and hide one that has other options than the spec, which no policy has judged."""
+        if mount.type != Mount.TYPE_VOLUME or not mount.source:
             return harmless(mount)
         with suppress(NotFoundError):
-            if (await volumes.inspect(self._engine, mount.source)).is_folder:
+            found = await volumes.settings(self._engine, mount.source)
+            if dict(found.volume_driver_opts) == dict(mount.volume_driver_opts):
                 return harmless(mount)
             return Mount(type=Mount.TYPE_TMPFS, target=mount.target, read_only=True)
+        if mount.volume_driver_opts or not is_local(mount):  # its data are elsewhere
+            return harmless(mount)
         return Mount(type=Mount.TYPE_VOLUME, target=mount.target, inherited=mount.inherited)
 
     async def _ready(self, loading: Loading, name: str) -> Container:

@@ -249,11 +249,14 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 changed[name] = scratch
                 await _on_thread(scratch.staging.sync)
         kept = {name: scratch for name, scratch in changed.items() if scratch.keeps_old_files}
-        restore.progress.warnings.extend(
-            f"The service did not start on the files of {name}, so what its dump lacks may be missing now. "
-            f"They are kept on the node in {machine_path(scratch.staging.files)}; delete them when you are done."
-            for name, scratch in kept.items()
-        )
+        for name, scratch in kept.items():
+            if name in restore.parts:
+                why = f"The service did not start on the files of {name}, so it now has only what the dump has."
+            else:
+                why = f"The load has also changed {name}."
+            place = machine_path(scratch.staging.files)
+            kept_note = f"The old files are kept on the node in {place}; delete them when you are done."
+            restore.progress.warnings.append(f"{why} {kept_note}")
         restore.progress.activity = "Replacing the old files."
         restore.progress.is_staged = True
         await restore.may_swap.wait()

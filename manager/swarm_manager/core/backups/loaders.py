@@ -15,7 +15,7 @@ from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import TemplateError, expand_container
-from swarm_api.spec.written_data import written_data
+from swarm_api.spec.written_data import is_of_one_task, written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
 
 from swarm_manager.core.access.policies import policy_of
@@ -78,6 +78,8 @@ def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
         return None
     task = _task(view, service, covered, node)
     spec = copy_of(task.spec)
+    for mount in filter(is_of_one_task, task.spec.container.mounts):
+        spec.container.mounts.remove(mount)
     with suppress(TemplateError):  # the node says what is wrong
         spec.container.CopyFrom(expand_container(spec.container, values_on(task, node)))
     written = written_data(spec)
