@@ -40,7 +40,7 @@ class Restores:
     def wait(
         self, started: Sequence[PlannedRestore], on_wait: Callable[[str], object] | None = None
     ) -> Iterator[tuple[PlannedRestore, BackupRestore]]:
-        """Yield each restore when it has ended, with its outcome. `on_wait` is told once of each slow step."""
+        """Yield each restore when it has ended, with its outcome. `on_wait` receives each slow step once."""
         first_seen: dict[str, float] = {}
         left = {planned.series_id: planned for planned in started}
         while left:
