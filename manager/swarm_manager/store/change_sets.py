@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, SERVICE_HISTORY_LIMIT
 from swarm_api.events_pb2 import ClusterEvent
-from swarm_api.kinds import SERVICE, TASK, USER, kind_of, wrap
+from swarm_api.kinds import BACKUP_SERIES, SERVICE, TASK, USER, kind_of, wrap
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.state.codec import SCHEMAS
@@ -78,8 +78,11 @@ def payload_of(change_set: ChangeSet, view: View) -> bytes:
 def _is_known(change: Change, view: View) -> bool:
     """Whether the change is of a task or a service that the state has, with the same spec.
 
-    Users of single sign-on count too: a change of its settings rewrites all of them in one entry.
+    Users of single sign-on count too: a change of its settings rewrites all of them in one entry. So do series
+    of backups, which bring all their records into each entry that begins or ends work on them.
     """
+    if change.kind == BACKUP_SERIES.number:
+        return change.id in view.backup_series
     if change.kind == USER.number and (user := view.users.get(change.id)) is not None:
         return user.HasField("oidc") and user.spec.annotations == change.object.user.spec.annotations
     if change.kind == SERVICE.number and (old := view.services.get(change.id)) is not None:
