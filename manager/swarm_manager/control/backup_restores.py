@@ -26,7 +26,7 @@ from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.loaders import loads_live
-from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment
+from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment, skipped_moments
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
 from swarm_manager.core.backups.restore_places import (
     RestoreError,
@@ -56,6 +56,7 @@ from swarm_manager.store.lookup import first_few
 _READING_S = 100  # for which a request waits while a restored cluster reads its targets
 _POLL_INTERVAL_S = 0.2
 _MAX_ERROR_LENGTH = 2500  # it must fit into the status of a call
+_BYTES_AT_ONCE = 2**20  # of the series, which must fit into an entry of the log
 _LIST_THEM = Remedy(action="Choose data that have one.", cli="'swarm-cli backups ls' lists them", rpc="ListBackups")
 
 
@@ -149,6 +150,9 @@ class _Plan:
         """Begin all that can be restored; raise RefusedError if that is nothing."""
         request, reply = self._request, self._reply
         for group in [self._named()] if request.volume else mounted_together(self._lost()):
+            if self._changes.change_set.ByteSize() > _BYTES_AT_ONCE:
+                reply.refusals.append("More data are lost than one command restores; run it again for the rest.")
+                break
             try:
                 self._add(group)
             except RestoreError as error:
@@ -253,7 +257,8 @@ class _Plan:
             return node in ("", copy.node_id, *names_of_place(self._view, copy))
         if series is None or not lacks_dump(series):
             return False
-        return node in ("", copy.node_id, series.spec.node_name, series.records[-1].node_name)
+        taken_on = [record.node_name for record in series.records[-1:]]
+        return node in ("", copy.node_id, series.spec.node_name, *taken_on)
 
     def _add(self, group: Sequence[Covered]) -> None:
         view, request = self._view, self._request
@@ -278,6 +283,8 @@ class _Plan:
             self._taken.add((restore.volume, restore.node_id))
             record = record_at(view, series, snapshot_id=restore.snapshot_id)
             warnings += restore_warnings(series, record, request.at_s)
+            if not request.snapshot_id:
+                warnings += skipped_moments(series, record, request.at_s)
             self._reply.restores.add(
                 series_id=series.id,
                 volume=restore.volume,

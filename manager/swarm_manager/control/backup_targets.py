@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.backup_repositories import prepare_target
 from swarm_manager.control.writes import write
+from swarm_manager.core.backups.checks import checked_targets
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, target_of
 from swarm_manager.core.backups.retention import DEFAULT_MIN_AGE_S
 from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal, why_read_only
@@ -183,7 +184,10 @@ def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder)
         if is_written or (changed != series and (is_restoring(series) or series.test.id)):
             raise RefusedError(f"A backup or restore of {name_of(series)} is under way; wait for its end.")
         if changed != series:
-            changed.ClearField("check")
+            if checked_targets(view, changed):
+                changed.check.ended_s = 0  # its findings may be of these targets, and stand until it is repeated
+            else:
+                changed.ClearField("check")
             if not changed.expired:
                 changed.prune_error = ""
             changes.update(changed)

@@ -139,6 +139,11 @@ class BackupJob:
         policy = series.run.policy
         if (target := target_of(self.store.snapshot, policy)) is None:
             raise BackupError("Its target was removed; add it again, or name another one.")
+        if target.is_unread:
+            raise BackupError(
+                f"The target {name_of(target)} may have newer backups, and cannot be read; an admin sees why with "
+                "'swarm-cli backup-target ls'."
+            )
         await unlock_after_former_leader(self.repositories, target, series)
         if any(record.target_id == target.id for record in (*series.records, *series.lost)):
             await self.repositories.require_repository(target, series.spec.repository)
@@ -244,7 +249,8 @@ class BackupJob:
             if why:
                 fail(series, why, int(self.wall_s()))
                 if series.id in self._records:  # half a moment is no backup
-                    series.expired.append(self._records[series.id])
+                    records[series.id].doubts.append("It is a part of a backup that failed.")
+                    series.expired.append(records[series.id])
             else:
                 target = view.backup_targets.get(records[series.id].target_id, BackupTarget())
                 succeed(series, records[series.id], zone_of, target.spec.min_age_s)

@@ -44,6 +44,7 @@ class RepositoryUpkeep:
         everything = self.store.snapshot.backup_series.values()
         going_on = [series for series in everything if series.id in running]
         waiting = [series for series in everything if series.id not in running and self._is_due(series)]
+        waiting.sort(key=lambda series: series.check.ended_s)  # else retries on a dead target take every turn
         return {series.id: partial(self._look_after, series.id) for series in (going_on + waiting)[:_AT_ONCE]}
 
     def _is_due(self, series: BackupSeries) -> bool:

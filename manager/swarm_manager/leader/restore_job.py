@@ -329,7 +329,7 @@ def _note_message(message: str, series: BackupSeries) -> None:
 
 def _note_progress(progress: RestoreProgress, series: BackupSeries) -> None:
     _note_message(progress.activity, series)
-    series.restore.is_swapping = progress.is_staged
+    series.restore.is_swapping |= progress.is_staged  # a former leader may have ordered the swap
     series.restore.warnings[:] = [warning[:MAX_PROBLEM_LENGTH] for warning in progress.warnings[:MAX_PROBLEMS]]
 
 

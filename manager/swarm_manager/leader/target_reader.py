@@ -111,7 +111,7 @@ class _Reading:
             return
 
         def add(current: BackupSeries) -> None:
-            if current.records == series.records and not current.HasField("run"):  # else they may be this cluster's
+            if current.records == series.records:  # else they may be this cluster's
                 set_records(current, [*current.records, *found])
 
         await change_series(self.store, self.term, [series.id], add)

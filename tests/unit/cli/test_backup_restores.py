@@ -333,3 +333,39 @@ def test_a_restore_is_refused_if_the_announced_node_is_lost(shop, cluster, swarm
     answer_after(monkeypatch, lambda: cluster.lose_node("n3"))
     assert "changed since you confirmed" in swarm("backups", "restore", "--all").err
     assert not shop.writes
+
+
+def test_a_look_at_the_dump_does_not_hide_that_its_load_failed(shop, swarm):
+    shop.start(DUMP)
+    shop.fails = lambda request: request.HasField("load")
+    assert "may lack data" in shop.restore("shop_data", "--live").err
+    assert shop.restore("shop_data", "--as", "shop_look").code == 0
+    assert lacks_dump(shop.series)
+    assert "restore failed" in swarm("backups", "ls").out
+    shop.fails = lambda request: False
+    assert shop.restore("shop_data").code == 0
+    assert "restore failed" not in swarm("backups", "ls").out
+
+
+def test_a_new_leader_does_not_forget_that_the_swap_may_have_happened(shop, swarm):
+    async def busy_node(node_id, method, requests):
+        yield RestoreProgress(activity="Looking.").SerializeToString()
+        await asyncio.Event().wait()
+
+    shop.start()
+    shop.swaps_slowly = True
+    shop.restore("shop_data", "-d")
+    until(lambda: shop.swaps)
+    shop.leader.cancel()
+    shop.call = busy_node
+    shop.lead()
+    until(lambda: shop.series.restore.message == "Looking.")
+    assert "too late" in swarm("backups", "cancel", "shop_data").out
+
+
+def test_a_failed_load_whose_backups_are_gone_is_named_among_the_lost_data(shop, swarm):
+    shop.start(DUMP)
+    shop.fails = lambda request: request.HasField("load")
+    shop.restore("shop_data", "--live")
+    assert swarm("backup-target", "rm", "--force", "offsite").code == 0
+    assert "on n2 has no backup" in shop.restore("--all").err

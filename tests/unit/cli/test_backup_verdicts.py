@@ -5,8 +5,10 @@ import time
 import pytest
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_TARGET, VOLUME
 from swarm_api.types_pb2 import TASK_STATE_FAILED
+from swarm_manager.core.backups.checks import is_check_due, series_plan
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.http.cluster import _backup_metrics
 
@@ -221,3 +223,28 @@ def test_the_default_says_what_it_takes_away(shop, swarm):
     assert swarm("backups", "default", "--keep", "9").err == ""
     assert "shop_data keep last=2" in swarm("backups", "default", "--keep", "2").err
     assert "shop_data end" in swarm("backups", "default", "--off").err
+
+
+def test_removing_one_target_neither_clears_nor_repairs_the_damage_in_another(shop, cluster, swarm):
+    shop.start("true")
+    cluster.put(BackupTarget(id="t2", spec={"annotations": {"name": "nas"}}))
+    swarm("backups", "run", "--target", "nas")
+    swarm("backups", "run", "--target", "offsite")
+    shop.leader.cancel()
+    now_s = int(time.time())
+    merge(shop, check={"index": 9, "ended_s": now_s, "error": "It is damaged.", "bad_data_in": ["t1"]})
+    assert swarm("backup-target", "rm", "--force", "nas").code == 0
+    once_repaired = BackupTarget(id="t1", wanted_check={"index": 5, "asked_s": now_s, "repair": True})
+    plan = series_plan(shop.series, once_repaired, now_s)
+    assert (plan.repair, plan.has_bad_data) == (False, True)
+    assert state(swarm).startswith("check failed")
+    assert is_check_due(shop.series, [once_repaired], now_s)
+
+
+def test_no_backup_goes_to_a_target_whose_newer_backups_are_not_known_yet(shop, cluster, swarm):
+    shop.start("true")
+    target = copy_of(cluster.get(BACKUP_TARGET, "offsite"))
+    target.is_unread, target.state.error = True, "It cannot be reached."
+    cluster.put(target)
+    assert "may have newer backups" in swarm("backups", "run").err
+    assert shop.requests == []

@@ -8,7 +8,7 @@ from swarm_api.kinds import BACKUP_TARGET, VOLUME
 from swarm_api.objects_pb2 import Restoration, VolumeMove
 from swarm_api.restic.targets import STATE_REPOSITORY
 from swarm_manager.control.backup_repositories import opened
-from swarm_manager.core.backups.restored_state import settled
+from swarm_manager.core.backups.restored_state import caught_up, settled
 from swarm_manager.core.backups.state_copies import known_snapshots
 from swarm_manager.core.schedule.copies import Copy
 from swarm_manager.core.state.objects import copy_of
@@ -20,6 +20,13 @@ from tests.unit.cli.test_backup_restores import DUMP, shop
 from tests.unit.served_cluster import in_background, on_loop
 
 __all__ = ["shop"]
+
+TWO_SERVICES = """
+services:
+  db: {image: db, volumes: ['data:/data'], deploy: &workers {placement: {constraints: [node.role==worker]}}}
+  web: {image: web, volumes: ['logs:/logs'], deploy: *workers}
+volumes: {data: {x-backup: %s}, logs: {x-backup: %s}}
+"""
 
 
 def lose_the_cluster(cluster, *objects, is_read=True):
@@ -130,3 +137,35 @@ def test_an_old_state_learns_of_later_backups(shop, cluster, tmp_path):
     assert (found.snapshot_id, found.size_bytes, found.is_dump) == (unrecorded.id, len(b"unrecorded"), True)
     assert "doubtful" in done.err
     assert "volumes/stray" in done.err
+
+
+def test_data_that_were_restored_before_newer_backups_turned_up_are_not_ok(shop, cluster, swarm):
+    """As when a rehearsal goes live, after the original has run for another while."""
+    shop.start()
+    original = copy_of(shop.series)
+    lose_the_cluster(cluster)
+    assert shop.restore("--all").code == 0
+    assert caught_up(shop.series, original, "t1") == shop.series
+    original.records.add(snapshot_id="newest", target_id="t1", taken_s=int(time.time()), ended_s=int(time.time()))
+    cluster.put(caught_up(shop.series, original, "t1"))
+    assert "other data" in swarm("backups", "ls").out
+    assert "'swarm-cli backups restore shop_data'" in shop.restore("--all").err
+    assert shop.restore("shop_data").code == 0
+    assert shop.writes[-1].snapshot.id == "newest"
+    assert "shop_data is in place" in shop.restore("--all").err
+
+
+def test_a_backup_that_the_later_state_keeps_is_not_deleted():
+    records = [{"snapshot_id": "a", "target_id": "t1"}, {"snapshot_id": "b", "target_id": "t1"}]
+    series = caught_up(BackupSeries(expired=records[:1], lost=records[1:]), BackupSeries(records=records), "t1")
+    assert series == BackupSeries(records=records)
+
+
+def test_data_that_do_not_fit_into_one_commit_are_restored_in_turns(shop, cluster, monkeypatch):
+    monkeypatch.setattr("swarm_manager.control.backup_restores._BYTES_AT_ONCE", 200)
+    monkeypatch.setattr("tests.unit.cli.test_backup_restores.FILE", TWO_SERVICES)
+    shop.start()
+    lose_the_cluster(cluster)
+    first = shop.restore("--all")
+    assert (first.code, "run it again" in first.err, len(shop.writes)) == (1, True, 1)
+    assert (shop.restore("--all").code, shop.places()) == (0, {shop.new})

@@ -234,3 +234,28 @@ def test_a_drain_that_is_to_move_a_volume_does_not_strand_it_during_its_backup(s
     shop.hang_backup()
     assert "A backup of shop_data is under way" in shop.run("node drain --move-volumes n1").err
     assert cluster.running("shop_db")
+
+
+def test_a_restore_says_that_it_passes_over_a_broken_moment(two_moments, cluster):
+    log = copy_of(two_moments.series_of("shop_log"))
+    del log.records[-1]
+    cluster.put(log)
+    assert "newer snapshot 00000003" in two_moments.run("backups restore --dry-run shop_data").err
+
+
+def test_a_moment_of_three_that_has_lost_one_gives_way_to_a_whole_one(two_moments, cluster):
+    third = copy_of(two_moments.series_of("shop_files"))
+    first, second = two_moments.moments("shop_data")
+    two_moments.leader.cancel()
+    third.records.add(snapshot_id="a", target_id="t1", moment_id=first)
+    third.lost.add(snapshot_id="b", target_id="t1", moment_id=second)
+    cluster.put(third)
+    assert planned(two_moments, "shop_data")["shop_data"] == "00000001"
+
+
+def test_half_a_moment_is_doubtful_in_case_a_check_brings_it_back(shop):
+    shop.forget_snapshots = lambda *arguments: asyncio.Event().wait()
+    shop.start(STOP, STOP)
+    shop.failing.add("shop_log")
+    shop.run("backups run shop_data")
+    assert shop.series_of("shop_data").expired[0].doubts

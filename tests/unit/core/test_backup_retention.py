@@ -83,3 +83,16 @@ def test_the_backups_of_one_moment_are_doubted_and_accepted_together():
         cluster.put(series)
     accepted = with_accepted(cluster.snapshot, group[0], records["data"])
     assert [list(series.records[-1].doubts) for series in accepted] == [[], []]
+
+
+def test_backups_whose_files_are_missing_for_now_still_cast_doubt():
+    series = BackupSeries(id="s", lost=[{"size_bytes": 900}], baseline={"copy": {"created_ns": 1}})
+    record = BackupRecord(size_bytes=9, copy={"created_ns": 2})
+    note_doubts([series], {"s": record})
+    assert len(record.doubts) == 2
+
+
+def test_doubtful_backups_do_not_use_up_the_protection_of_young_good_ones():
+    doubtful = [BackupRecord(snapshot_id=str(at), taken_s=at, doubts=["It is empty."]) for at in range(500)]
+    records = after(doubtful, [600, 660, 720], 7 * DAY_S)
+    assert [record.taken_s for record in records if not record.doubts] == [600, 660, 720]

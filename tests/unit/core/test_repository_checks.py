@@ -2,7 +2,9 @@
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_manager.core.backups.cancelling import cancel
 from swarm_manager.core.backups.checks import Inspection, is_check_due, note_reading, note_series_check, series_plan
+from swarm_manager.leader.repository_upkeep import RepositoryUpkeep
 
 from tests.unit.manager.stores import furnished
 
@@ -43,3 +45,16 @@ def test_changed_bytes_are_remembered_while_the_target_is_down():
     check(series, 2 * DAY_S, obstacle="It cannot be reached.")
     assert (series.records, series.lost) == ([NEW], [OLD])
     assert series_plan(series, TARGET, 3 * DAY_S).has_bad_data
+
+
+def test_a_cancelled_test_is_no_reason_to_read_everything():
+    series = BackupSeries(records=[NEW], test={"id": "t"})
+    check(series, DAY_S)
+    assert cancel(series, ["t"], DAY_S + 1)
+    assert not is_check_due(series, [TARGET], DAY_S + 1)
+
+
+def test_the_repositories_that_have_waited_longest_are_checked_first():
+    waiting = (BackupSeries(id=str(age), records=[NEW], check={"ended_s": DAY_S - age}) for age in range(20))
+    upkeep = RepositoryUpkeep(furnished(TARGET, *waiting), None, lambda: DAY_S, 1)
+    assert list(upkeep.jobs([])) == ["19", "18", "17"]

@@ -9,9 +9,11 @@ from swarm_api.backup_restores_pb2 import RestoreBackupsResponse
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 
+from swarm_manager.core.backups.doubts import follow_copy, has_other_data, mark_of
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, series_named
 from swarm_manager.core.schedule.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 
@@ -20,8 +22,10 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
     """Return a sentence on each series. It is a refusal if the data were lost, and a warning if they were removed."""
     reply = RestoreBackupsResponse()
     copies = {covered.series.id: covered.copy for covered in covered_copies(view) if covered.series}
-    for series in sorted((series for series in others if has_backup(view, series)), key=name_of):
+    for series in sorted((copy_of(series) for series in others if has_backup(view, series)), key=name_of):
         name, copy = name_of(series), copies.get(series.id)
+        if copy is not None and series.baseline.HasField("copy"):
+            follow_copy(series, copy)  # the leader's loop may not have seen the latest restore yet
         record = last_good(view, series) or series.records[-1]
         backup = f"its backup of {Timestamp(seconds=record.taken_s).ToJsonString()}"
         if is_restoring(series):
@@ -38,6 +42,11 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
             sentences = reply.refusals if _spans_restoration(view, record, copy.created_at) else reply.warnings
             sentences.append(
                 f"{name} began empty on {place_of(view, copy)} after {backup}; to replace these data, run "
+                f"'{_command(view, series)}'."
+            )
+        elif has_other_data(series, mark_of(copy)):
+            reply.warnings.append(
+                f"{name} on {place_of(view, copy)} has older or other data than {backup}; to replace them, run "
                 f"'{_command(view, series)}'."
             )
         else:

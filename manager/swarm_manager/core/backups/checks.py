@@ -17,6 +17,7 @@ from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import name_of
 from swarm_api.restic.errors import Cause
 
+from swarm_manager.core.backups.cancelling import CANCELLED
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -182,7 +183,7 @@ def _error(target: str, found: Inspection, needed: frozenset[str]) -> str:
 
 
 def _has_failed_test(series: BackupSeries, now_s: int) -> bool:
-    return bool(series.test.error) and series.check.ended_s < series.test.ended_s <= now_s
+    return series.test.error not in ("", CANCELLED) and series.check.ended_s < series.test.ended_s <= now_s
 
 
 def _tells_of_damage(error: str) -> bool:

@@ -33,7 +33,7 @@ def mark_of(copy: Copy) -> CopyMark:
 def has_other_data(series: BackupSeries, found: CopyMark) -> bool:
     """Say whether the series has good backups, and these are of another copy."""
     known = series.baseline.copy
-    if not series.baseline.HasField("copy") or not _good(series):
+    if not series.baseline.HasField("copy") or not _good_or_missing(series):
         return False
     if known.id and known.id == found.id:
         return False
@@ -132,8 +132,13 @@ def _good(series: BackupSeries) -> list[BackupRecord]:
     return [record for record in series.records if not record.doubts]
 
 
+def _good_or_missing(series: BackupSeries) -> list[BackupRecord]:
+    """Return what a new backup is compared with. Lost ones come back with their files, and it could expire them."""
+    return [record for record in (*series.lost, *series.records) if not record.doubts]
+
+
 def _expected_bytes(series: BackupSeries, record: BackupRecord) -> int:
     """Return the size of the baseline's backup, else of the last good one of the same kind, else 0."""
-    alike = [other for other in _good(series) if other.is_dump == record.is_dump]
+    alike = [other for other in _good_or_missing(series) if other.is_dump == record.is_dump]
     chosen = [other for other in alike if other.snapshot_id == series.baseline.snapshot_id] or alike
     return chosen[-1].size_bytes if chosen else 0

@@ -72,8 +72,20 @@ def latest_whole(view: View, records: Sequence[BackupRecord]) -> BackupRecord:
     """Return the latest of these backups, or an earlier moment if the target has lost the rest of its own."""
     if not records[-1].moment_id:
         return records[-1]
-    whole = (record for record in reversed(records) if len(series_of_moment(view, record)) > 1)
+    broken = {record.moment_id for series in view.backup_series.values() for record in series.lost}
+    unbroken = (record for record in reversed(records) if record.moment_id not in broken)
+    whole = (record for record in unbroken if len(series_of_moment(view, record)) > 1)
     return next(whole, records[-1])
+
+
+def skipped_moments(series: BackupSeries, chosen: BackupRecord, at_s: int) -> Iterator[str]:
+    """Warn if a restore that names no snapshot passes over a good one, to get a whole moment."""
+    good = [record for record in series.records if not record.doubts and (not at_s or record.taken_s <= at_s)]
+    if chosen in good[:-1]:
+        yield (
+            f"The newer snapshot {good[-1].snapshot_id} of {name_of(series)} has no matching backup of the other "
+            "data, and is restored only if you name it."
+        )
 
 
 def mismatch_warnings(view: View, restored: Mapping[str, BackupRecord]) -> Iterator[str]:

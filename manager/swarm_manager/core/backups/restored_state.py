@@ -6,7 +6,7 @@ one knows, and a target may have backups that the state does not.
 
 from collections.abc import Iterable, Iterator
 
-from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
 from swarm_api.kinds import Stored, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
@@ -61,8 +61,22 @@ def caught_up(own: BackupSeries | None, later: BackupSeries, target_id: str) -> 
     theirs = [record for record in later.records if record.target_id == target_id]
     known_until_s = max((record.taken_s for record in theirs), default=0)
     ours = [record for record in series.records if record.target_id != target_id or record.taken_s > known_until_s]
+    is_behind = _last_good_s(series, target_id) < _last_good_s(later, target_id)
+    if is_behind and series.spec.node_id != later.spec.node_id:
+        # The data went on elsewhere, as they do during a rehearsal. Backups of this copy must not replace theirs.
+        series.baseline.copy.CopyFrom(CopyMark())
+        series.baseline.restore_id = series.restore.id
     set_records(series, [*ours, *theirs])
+    kept = {record.snapshot_id for record in theirs}
+    for dropped in (series.expired, series.lost):
+        for record in [record for record in dropped if record.snapshot_id in kept]:
+            dropped.remove(record)
     return series
+
+
+def _last_good_s(series: BackupSeries, target_id: str) -> int:
+    good = (record for record in series.records if record.target_id == target_id and not record.doubts)
+    return max((record.taken_s for record in good), default=0)
 
 
 def set_records(series: BackupSeries, records: Iterable[BackupRecord]) -> None:

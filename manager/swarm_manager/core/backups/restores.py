@@ -173,8 +173,13 @@ def end(restore: BackupRestore, now_s: int, why: str = "") -> None:
 def lacks_dump(series: BackupSeries) -> bool:
     """Say whether a load failed since the latest backup, so that the service may have a part of its data or none."""
     restore = series.restore
+    if is_restoring(series):
+        return restore.follows_failed_load and restore.volume != name_of(series)
     is_latest = all(record.taken_s < restore.ended_s for record in series.records if not record.doubts)
     was_begun = restore.follows_failed_load or (loads_live(restore) and restore.is_written)
+    went_elsewhere = restore.phase == BackupRestore.PHASE_DONE and restore.volume != name_of(series)
+    if went_elsewhere:
+        return restore.follows_failed_load and not restore.source_node_id and is_latest
     return was_begun and restore.phase == BackupRestore.PHASE_FAILED and is_latest
 
 

@@ -34,7 +34,10 @@ def staying_ids(records: Sequence[BackupRecord], policy: BackupPolicy, min_age_s
     # A doubtful backup goes at last when the good ones no longer reach back to its time.
     since_s = min(good[0].taken_s, latest.taken_s - _DOUBT_LASTS_S) if good else 0
     doubtful = [record for record in records if record.doubts and record.taken_s >= since_s]
-    staying = [*good, *_thinned(doubtful, policy, zones), *_protected(records, min_age_s)]
+    staying = [*good, *_thinned(doubtful, policy, zones)]
+    for has_doubts in (False, True):
+        alike = [record for record in records if bool(record.doubts) == has_doubts]
+        staying += _protected(alike, latest.taken_s, min_age_s)
     return {record.snapshot_id for record in staying}
 
 
@@ -43,10 +46,10 @@ def _thinned(doubtful: Sequence[BackupRecord], policy: BackupPolicy, zones: Zone
     return [record for record in doubtful if record.snapshot_id in kept][-_MAX_DOUBTFUL:]
 
 
-def _protected(records: Sequence[BackupRecord], min_age_s: int) -> list[BackupRecord]:
+def _protected(records: Sequence[BackupRecord], now_s: int, min_age_s: int) -> list[BackupRecord]:
     if not min_age_s:
         return []
-    young = [record for record in records if records[-1].taken_s - record.taken_s < min_age_s]
+    young = [record for record in records if now_s - record.taken_s < min_age_s]
     first_of_period: dict[int, BackupRecord] = {}
     for record in young:
         first_of_period.setdefault(record.taken_s * _MAX_YOUNG // min_age_s, record)

@@ -7,6 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import BackupPolicy
 
 from swarm_manager.core.backups.moments import job_id
+from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.state.snapshot import View
 
 # Both count for each target, so that a target that hangs holds up no backup to another.
@@ -24,9 +25,16 @@ def backups_to_run(view: View, running: Collection[str], locked: Collection[str]
     chosen: dict[str, Group] = {key: group for key, group in asked.items() if key in running}
     # A dump goes first, as its task would take a while to be ready after a stop.
     for group in sorted(asked.values(), key=lambda group: (group[0].run.asked_s, _stops(group))):
-        if not any(series.id in locked for series in group) and _has_room(group, chosen.values()):
+        must_wait = any(series.id in locked or _awaits_reading(view, series) for series in group)
+        if not must_wait and _has_room(group, chosen.values()):
             chosen[job_id(group[0])] = group
     return chosen
+
+
+def _awaits_reading(view: View, series: BackupSeries) -> bool:
+    """Say whether a restored cluster still looks for the backups that this one has to be compared with."""
+    target = target_of(view, series.run.policy)
+    return target is not None and target.is_unread and not target.state.error
 
 
 def _has_room(group: Group, others: Collection[Group]) -> bool:

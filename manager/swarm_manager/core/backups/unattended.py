@@ -16,7 +16,7 @@ from swarm_manager.core.backups.restore_places import (
     left_files,
     mounted_together,
 )
-from swarm_manager.core.backups.restores import begin, end
+from swarm_manager.core.backups.restores import begin, end, lacks_dump
 from swarm_manager.core.backups.timing import next_time_s
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
@@ -72,6 +72,7 @@ def _refused(group: Sequence[Covered], asked: BackupRestore, why: str) -> Iterat
         if covered.series and not left_files(covered):
             series = copy_of(covered.series)
             series.restore.CopyFrom(asked)
+            series.restore.follows_failed_load = lacks_dump(covered.series)
             series.restore.volume = name_of(series)
             end(series.restore, asked.started_s, why)
             if series.restore.message != covered.series.restore.message:

@@ -94,13 +94,12 @@ def _judgement(view: View, series: BackupSeries, faults: list[Fault], good: Back
 def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
     restore, name = series.restore, quote(name_of(series))
     is_latest = good is None or good.snapshot_id == restore.snapshot_id or good.taken_s < restore.ended_s
-    if restore.phase != restore.PHASE_FAILED or not is_latest:
-        return
-    if restore.message == CANCELLED and not lacks_dump(series):
+    has_failed = restore.phase == restore.PHASE_FAILED and is_latest and restore.message != CANCELLED
+    if not (has_failed or lacks_dump(series)):
         return
     reason = restore.message
     if lacks_dump(series):
-        reason = f"The service may lack its data, and scheduled backups wait. {reason}"
+        reason = f"The service may lack its data, and scheduled backups wait. {reason}".rstrip()
     remedy = Remedy(
         action="Remove the cause and restore again, or take a backup if the data are right as they are.",
         cli=f"'swarm-cli backups ls {name}' lists what can be restored",
