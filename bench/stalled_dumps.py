@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
+import structlog
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest, TaskCommand
 from swarm_api.node_paths import NodePaths
@@ -35,6 +36,7 @@ class _Dump(NamedTuple):
 
 async def outcomes(host: Host, count: int, seed: int) -> Counter[str]:
     """Take so many dumps, and count how they end: SAME, DIFFERENT, or with an error's text."""
+    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())  # the worker's log would bury the report
     chance = random.Random(seed)
     rows = host.folder / "rows"
     rows.write_bytes(chance.randbytes(_MAX_BYTES))
