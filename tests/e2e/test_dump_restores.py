@@ -48,9 +48,15 @@ services:
         target: /folder
         bind: {create_host_path: true}
         x-backup: {dump: cat /folder/f, load: cat >/folder/f}
+      - type: bind
+        source: /var/lib/disk
+        target: /disk
+        bind: {create_host_path: true}
+        x-backup: {dump: cat /disk/f, load: cat >/disk/f}
 volumes:
   data: {x-backup: {dump: cat /data/f, load: cat >/data/f}}
 """
+_MOUNT_DISK = "mount --mkdir -t tmpfs -o mode=755 disk /var/lib/disk && mkdir /var/lib/disk/lost+found"
 
 
 class App:
@@ -144,16 +150,21 @@ def test_a_new_node_gets_the_built_image_with_its_files_and_owners(testbed):
     dockerfile = "FROM busybox:local\nRUN mkdir /data && echo seed >/data/seed && chown 1000 /data\n"
     (app.folder / "Dockerfile").write_text(dockerfile)
     app.on_node("mkdir -p /var/lib/store/old; chown 1000 /var/lib/store")
+    app.on_node(f"{_MOUNT_DISK} && chown 1000 /var/lib/disk")
     app.up(_BUILT)
-    app.inside("store", "echo saved | tee /data/f /folder/f")
+    app.inside("store", "echo saved | tee /data/f /folder/f /disk/f")
     app.cli("backups", "run")
-    app.inside("store", "echo later | tee /data/f /folder/f")
+    app.inside("store", "echo later | tee /data/f /folder/f /disk/f /disk/other")
     app.cli("backups", "restore", "/var/lib/store", "--yes")
     app.prints("store", "cat /data/f /folder/f; ls /folder", "later saved f old")
+    app.cli("backups", "restore", "/var/lib/disk", "--yes")
+    app.prints("store", "cat /disk/f; ls -A /disk", "saved f lost+found other")
 
     app.swarm = Swarm(testbed.up(3), managers=1)
     app.swarm.form()
+    app.swarm.hosts[2].run(["sh", "-c", _MOUNT_DISK])
     app.node.power_off()
     app.swarm.wait_ready(2, DEADLINE_S)
     app.cli("backups", "restore", "--from-node", "n2", "--node", "n3", "--yes")
     app.prints("store", "cat /data/seed /data/f /folder/f", "seed saved saved")
+    app.prints("store", "cat /disk/f; ls -A /disk; stat -c %u /disk", "saved f lost+found 1000")

@@ -37,7 +37,8 @@ from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.single_files import read_path
 from swarm_worker.rpc.volumes import VolumeRpcs, explained
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
-from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
+from swarm_worker.volumes.data_folders import data_folder, is_mount_point, replaceable_folder, why_irreplaceable
+from swarm_worker.volumes.own_entries import refuse_half_swapped
 from swarm_worker.volumes.reader import ChangedError, opened
 from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks, send_folder
 
@@ -119,6 +120,8 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
                     snapshot.together.extend([await self._store(other, meter) for other in request.together])
             snapshot.MergeFrom(await commit(restic))
         snapshot.warnings.extend(dict.fromkeys(warnings))
+        if request.volume.startswith("/") and (why := await asyncio.to_thread(why_irreplaceable, request.volume)):
+            snapshot.warnings.append(f"The folder cannot be restored in place: {why}.")
         return snapshot
 
     async def _send_dump(self, command: TaskCommand, restic: Process) -> StoredSnapshot:
@@ -131,6 +134,7 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
     async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> StoredSnapshot:
         """Give restic the files, and return what is known of their snapshot so far."""
         name, folder = request.volume, await self._known_folder(request)
+        await asyncio.to_thread(refuse_half_swapped, folder)
         with opened(bytes(folder), os.O_PATH) as handle:
             try:
                 changes = await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
@@ -160,6 +164,8 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
         with explained(name, "written"):
             async with self._writing_now(name), AsyncExitStack() as stack:
                 if name.startswith("/"):
+                    if is_mount_point(name):
+                        raise RefusedError(f"{name} is a mount point; upgrade all nodes to restore it in place.")
                     place = replaceable_folder(name, self._paths.state_dir, follows_links=request.privileged)
                     folder = stack.enter_context(place)
                 else:

@@ -1,7 +1,7 @@
 """Restores of data that belong together, and test restores of dumps (node_restores.proto).
 
 Theory of operation
-    Each volume gets scratch files next to its own: those of a backup, or a copy of the present ones into which a dump
+    Each volume gets scratch files on its own disk: those of a backup, or a copy of the present ones into which a dump
     is loaded, because a dump may cover only a part. Nothing live changes until the leader asks for the swap. All work
     belongs to the call, so a leader cancels it by hanging up.
 
@@ -9,6 +9,7 @@ Theory of operation
 """
 
 import asyncio
+import shutil
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
@@ -33,7 +34,14 @@ from swarm_worker.rpc.dump_loads import DumpLoads, Loading, StartAgainError, con
 from swarm_worker.rpc.volumes import explained
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 from swarm_worker.tasks.scratch import Scratch, folder_in, machine_path
-from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
+from swarm_worker.volumes.data_folders import (
+    can_be_exchanged,
+    data_folder,
+    lasting_home,
+    replaceable_folder,
+    undo_half_swaps,
+)
+from swarm_worker.volumes.own_entries import LOST_AND_FOUND, data_entries, half_swaps
 from swarm_worker.volumes.prefetch import fetching
 from swarm_worker.volumes.reader import read_folder
 from swarm_worker.volumes.snapshots import receive_dump, received_chunks
@@ -46,7 +54,7 @@ T = TypeVar("T")
 _PROGRESS_INTERVAL_S = 0.25
 _RETRY_INTERVAL_S = 1.0
 _NEEDS_MORE = "If it needs a network, or writes to shared storage, restore with --live."
-_NEEDS_NO_SWAP = "With --live, the running task loads the dump instead."
+_NEEDS_NO_SWAP = "A 'load' of your own can also run in the task, with --live."
 
 
 @dataclass
@@ -180,6 +188,9 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                         restore.folders[name] = stack.enter_context(place)
                     else:
                         restore.folders[name] = await stack.enter_async_context(self._folder_to_restore(name))
+                    if half_swaps(restore.folders[name]):
+                        await self._refuse_running(name)
+                        await _on_thread(undo_half_swaps, restore.folders[name])
             except RefusedError:
                 if part := restore.parts.get(name):
                     with _with_advice(_NEEDS_NO_SWAP if part.HasField("load") else ""):
@@ -235,12 +246,21 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
 
     async def _new_scratch(self, restore: _Restore, name: str) -> Scratch:
         present = restore.folders.get(name)
-        if present and not any(present.iterdir()) and present.stat().st_uid == 0:  # as new, so the image decides
+        if present and not any(data_entries(present)) and present.stat().st_uid == 0:  # as new, so the image decides
             present = None
         is_kept = present is not None and restore.keeps_old_files(name) and not restore.request.is_test
         note = self._paths.restores_dir / f"{'before-restore' if is_kept else 'restoring'}.{new_id()}"
-        neighbour = await self._volumes_folder() if restore.request.is_test else restore.folders[name]
-        return Scratch(Staging(neighbour, note.name), note, present, keeps_old_files=is_kept)
+        if restore.request.is_test:
+            return Scratch(Staging(await self._volumes_folder(), note.name), note, present)
+        folder = restore.folders[name]
+        if not await _on_thread(can_be_exchanged, machine_path(folder)):
+            await self._refuse_running(name)  # a container could reach the scratch files
+            staging = Staging.inside(folder, note.name)
+        elif is_kept and not name.startswith("/"):
+            staging = Staging(folder, note.name, lasting_home(machine_path(folder)))
+        else:
+            staging = Staging(folder, note.name)
+        return Scratch(staging, note, present, keeps_old_files=is_kept)
 
     async def _swap(self, restore: _Restore, scratches: dict[str, Scratch], journal: Path) -> None:
         changed = {}
@@ -254,7 +274,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 why = f"The service did not start on the files of {name}, so it now has only what the dump has."
             else:
                 why = f"The load has also changed {name}."
-            place = machine_path(scratch.staging.files)
+            place = machine_path(scratch.staging.old_files)
             kept_note = f"The old files are kept on the node in {place}; delete them when you are done."
             restore.progress.warnings.append(f"{why} {kept_note}")
         restore.progress.activity = "Replacing the old files."
@@ -262,7 +282,9 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         await restore.may_swap.wait()
         for name in changed:
             await self._refuse_running(name)
-        with swapped([scratch.staging for scratch in changed.values()], journal):  # on the loop: no task starts between
+        stagings = [scratch.staging for scratch in changed.values()]
+        marks = [self._restored_mark(name) for name in restore.parts]
+        with swapped(stagings, journal, marks):  # on the loop: no task starts between
             for part in _as_marked(restore):
                 self._mark_restored(part)
             for scratch in kept.values():
@@ -279,7 +301,7 @@ def _with_advice(advice: str) -> Iterator[None]:
 
 
 def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:
-    """Name the present folders in the marks of a completed restore, so that none holds for a swap that was undone."""
+    """Name the present folders in the marks of a completed restore, so that none holds for a folder made since."""
     return [
         RestoreSnapshotRequest(id=f"{part.id} {restore.folders[name].stat().st_ino}", volume=name)
         for name, part in restore.parts.items()
@@ -289,7 +311,7 @@ def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:
 def _refuse_other_files(restore: _Restore) -> None:
     folders = restore.folders.values()
     for name, part in restore.parts.items():
-        entries = restore.folders[name].iterdir()
+        entries = list(data_entries(restore.folders[name]))
         others = (entry for entry in entries if not any(folder.is_relative_to(entry) for folder in folders))
         if not part.replace and any(others):
             raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
@@ -311,7 +333,8 @@ async def _fetch_inner_files(part: RestoreSnapshotRequest, folder: Path, notes: 
     """Replace a folder among the scratch files of another, with which it is then swapped."""
     staging = Staging(folder, new_id())
     await _fetch_files(part, staging, notes)
-    staging.exchange()
+    await _on_thread(shutil.rmtree, folder)
+    staging.publish()
     await _on_thread(staging.clear)
 
 
@@ -319,6 +342,9 @@ async def _copy(folder: Path, staging: Staging, *, live: bool) -> None:
     with closing(read_folder(folder, live=live)) as chunks:
         while chunk := await _on_thread(lambda: next(chunks, None)):
             await _on_thread(staging.write, chunk)
+    if staging.is_inside:
+        with suppress(OSError):  # a database sets itself up only in an empty folder
+            (staging.files / LOST_AND_FOUND).rmdir()
 
 
 def _clear(scratches: Sequence[Scratch]) -> None:

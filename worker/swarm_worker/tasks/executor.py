@@ -45,6 +45,7 @@ from swarm_worker.tasks.runtime import (
     Runtime,
     UnavailableError,
 )
+from swarm_worker.tasks.whole_folders import require_whole_folders
 from swarm_worker.volumes.identity import identify_folder, identify_volume
 
 MAX_PARALLEL_STARTS = 8
@@ -223,6 +224,7 @@ class TaskExecutor:
         task = _expand_templates(assigned, values)
         await self._run_in(self._starts, refuse_detours, assigned, task)
         await self._run_in(self._starts, provide_sources, task, node.hostname)
+        await self._run_in(self._starts, require_whole_folders, task)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)

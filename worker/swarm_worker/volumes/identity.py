@@ -6,7 +6,6 @@ and without a block of the disk.  A folder belongs to its user, so its id is wha
 """
 
 import ctypes
-import os
 import struct
 from contextlib import suppress
 from hashlib import sha256
@@ -20,6 +19,7 @@ from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.types_pb2 import FoundData
 
 from swarm_worker.libc import checked, libc
+from swarm_worker.volumes.own_entries import data_entries
 
 _AT_FDCWD, _STATX_INO, _STATX_BTIME = -100, 0x100, 0x800
 _STATX = struct.Struct("=I28xQ40xqI164x")  # the mask, the inode, and the seconds and nanoseconds of its birth
@@ -64,5 +64,4 @@ def _of_machine(birth: str) -> str:
 
 
 def _is_empty(folder: Path) -> bool:
-    with os.scandir(folder) as entries:
-        return all(entry.name == "lost+found" for entry in entries)
+    return not any(data_entries(folder))

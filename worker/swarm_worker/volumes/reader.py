@@ -19,9 +19,12 @@ from typing import NamedTuple
 from swarm_api.streams.volume_chunks import chunks_of, parts_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
+from swarm_worker.volumes.own_entries import RESTORES
+
 MAX_DEPTH = 256  # of folders in folders
 #: The engine sets this one, by the policy of its node.
 NODE_ATTRIBUTE = b"security.selinux"
+_LEFT_OUT = RESTORES.encode()
 _BLOCK_BYTES = 512  # the unit of st_blocks
 _CLOCK_OF_FILES = 5  # CLOCK_REALTIME_COARSE, which lags behind the exact one
 
@@ -137,7 +140,8 @@ def _walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Ch
         file = _File(path, handle, os.fstat(handle))
         if _is_folder(file):
             for child in _children(handle, changes):
-                yield from _walk(child, handle, path + b"/" + child if path else child, changes)
+                if child != _LEFT_OUT:
+                    yield from _walk(child, handle, path + b"/" + child if path else child, changes)
         yield file
     finally:
         os.close(handle)

@@ -1,11 +1,13 @@
 """Files on their way into a volume.  They gather next to its folder, and take its place at once when all are on disk.
 
-The engine keeps a volume in `NAME/_data`, and deletes all of `NAME` with it, so nothing here outlives the volume.
+The engine keeps a volume in `NAME/_data`, and deletes all of `NAME` with it, and so the files next to it.
 Files that no later attempt continues have a note, a link to them, by which the next worker finds them if this one dies.
 """
 
+import errno
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import structlog
@@ -14,6 +16,7 @@ from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.libc import checked, libc
 from swarm_worker.transfers.disk import require_room
+from swarm_worker.volumes.own_entries import REPLACED, RESTORES, is_half_swapped
 from swarm_worker.volumes.reader import opened
 from swarm_worker.volumes.writer import write_chunk
 
@@ -23,12 +26,26 @@ log = structlog.get_logger(__name__)
 
 
 class Staging:
-    """The next content of the volume whose folder is `data`."""
+    """The next content of the volume whose folder is `data`. It gathers in `home`, or else next to that."""
 
-    def __init__(self, data: Path, name: str) -> None:
+    def __init__(self, data: Path, name: str, home: Path | None = None) -> None:
         self._data = data
-        self._private = data.with_name(name)  # keeps the node's users from the files, whatever their modes
+        self._private = (home or data.parent) / name  # keeps the node's users from the files, whatever their modes
         self._files = self._private / "files"
+
+    @classmethod
+    def inside(cls, data: Path, name: str) -> "Staging":
+        """Gather the files in the folder itself, for `entry_swap.py`."""
+        home = data / RESTORES
+        if home.is_symlink():
+            raise OSError(errno.ELOOP, "restores need this name, so delete the link", RESTORES)
+        home.mkdir(0o700, exist_ok=True)
+        return cls(data, name, home)
+
+    @property
+    def is_inside(self) -> bool:
+        """Whether the files gather in the volume's own folder."""
+        return self._private.parent == self._data / RESTORES
 
     @property
     def data(self) -> Path:
@@ -39,6 +56,11 @@ class Staging:
     def files(self) -> Path:
         """Where the files gather, and where `exchange` leaves the old ones."""
         return self._files
+
+    @property
+    def old_files(self) -> Path:
+        """Where a swap leaves the old files."""
+        return self._private / REPLACED if self.is_inside else self._files
 
     def note_as(self, note: Path) -> None:
         """Make the note for `clear_noted`, before the first file."""
@@ -82,8 +104,13 @@ class Staging:
 def clear_noted(note: Path) -> None:
     """Delete the files of a note, and then the note. If that fails, the next worker tries again."""
     try:
-        if note.exists():
-            shutil.rmtree(note.readlink())
+        if not note.is_symlink() or is_half_swapped(private := note.readlink()):
+            return
+        if private.exists():
+            shutil.rmtree(private)
+        if private.parent.name == RESTORES:
+            with suppress(OSError):  # other files are kept there
+                private.parent.rmdir()
         note.unlink(missing_ok=True)
     except OSError as error:
         log.warning("the files of a restore could not be deleted", error=str(error))

@@ -1,7 +1,6 @@
 """Replaces the files of several volumes, all or none.
 
-Each exchange of two folders is atomic. A journal names them all first, so that the next worker can take back those that
-were made if this one dies among them.
+A journal names them all first, so that the next worker can take back what was done if this one dies among them.
 """
 
 import json
@@ -12,22 +11,26 @@ from pathlib import Path
 import structlog
 from swarm_api.files.atomic_file import sync_folder, write_private
 
+from swarm_worker.volumes.entry_swap import swap_entries, undo_entry_swap
 from swarm_worker.volumes.staging import Staging
 
 log = structlog.get_logger(__name__)
 
 
 @contextmanager
-def swapped(stagings: Sequence[Staging], journal: Path) -> Iterator[None]:
-    """Put the staged files in place. They stay there only if the block succeeds."""
-    entries = [(str(staging.data), staging.files.parent.name, staging.files.stat().st_ino) for staging in stagings]
+def swapped(stagings: Sequence[Staging], journal: Path, marks: Sequence[Path] = ()) -> Iterator[None]:
+    """Put the staged files in place. They, and the marks that the block writes, stay only if it succeeds."""
+    entries = [(str(staging.data), str(staging.files.parent), staging.files.stat().st_ino) for staging in stagings]
     journal.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_private(journal, json.dumps(entries).encode())
+    write_private(journal, json.dumps({"folders": entries, "marks": list(map(str, marks))}).encode())
     sync_folder(journal.parent.parent)
     try:
         for staging in stagings:
-            staging.exchange()
-            staging.sync_name()
+            if staging.is_inside:
+                swap_entries(staging)
+            else:
+                staging.exchange()
+                staging.sync_name()
         yield
     except BaseException:
         _undo(journal)
@@ -48,9 +51,15 @@ def undo_swaps(journals: Path) -> bool:
 
 
 def _undo(journal: Path) -> None:
-    for data, name, new_inode in json.loads(journal.read_bytes()):
-        staging = Staging(Path(data), name)
-        if staging.files.exists() and staging.data.exists() and staging.data.stat().st_ino == new_inode:
+    noted = json.loads(journal.read_bytes())
+    for mark in filter(Path.exists, map(Path, noted["marks"])):
+        mark.unlink()
+        sync_folder(mark.parent)
+    for data, private, new_inode in noted["folders"]:
+        staging = Staging(Path(data), Path(private).name, Path(private).parent)
+        if staging.is_inside:
+            undo_entry_swap(staging)
+        elif staging.files.exists() and staging.data.exists() and staging.data.stat().st_ino == new_inode:
             staging.exchange()
             staging.sync_name()
     journal.unlink()

@@ -114,7 +114,10 @@ def _require_loader(view: View, covered: Covered) -> None:
             f"{subject}; deploy its service with 'load' in x-backup, or restore it under a new name to get the file."
         )
     if covered.policy.database:
-        raise RestoreError(f"{subject} that replaces the whole database, so no running task can load it.")
+        raise RestoreError(
+            f"{subject} that replaces the whole database, so no running task can load it; "
+            "restore it without --live, or under a new name to get the file."
+        )
     if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
         raise RestoreError(f"{subject}, which a running task has to load; start the service {covered.service}.")
 
