@@ -20,8 +20,8 @@ class Cause(enum.Enum):
     LOCKED = (
         "The repository is locked by another run of restic",
         (
-            "try again when that has ended; the lock of a killed one goes after 30 minutes, or by 'restic unlock' on its "
-            "machine"
+            "try again when that has ended; the lock of a killed one goes after 30 minutes, or by 'restic unlock' on "
+            "its machine"
         ),
     )
     EXISTS = "The repository exists already", "choose another place"

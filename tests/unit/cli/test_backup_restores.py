@@ -267,6 +267,9 @@ def test_a_restored_cluster_does_not_wait_for_the_nodes_whose_data_it_restores(s
 @pytest.mark.parametrize("logs", ["true", "{restore_after: 10m}"])
 def test_a_restore_is_automatic_only_if_all_its_data_ask(shop, cluster, logs):
     shop.start("{restore_after: 10m}", logs)
+    cluster.put(
+        BackupTarget(id="t2", spec={"annotations": {"name": "unused"}}, is_unread=True, state={"error": "Down."})
+    )
     cluster.lose_node("n2")
     node = copy_of(cluster.node("n2"))
     node.status.since.seconds -= 601

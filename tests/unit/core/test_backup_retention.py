@@ -6,6 +6,7 @@ from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data, mark_of, note_doubts, with_accepted
 from swarm_manager.core.backups.retention import staying_ids
+from swarm_manager.core.backups.runs import succeed
 from swarm_manager.core.schedule.copies import Copy
 from swarm_manager.core.state.times import only_utc
 
@@ -29,6 +30,14 @@ def test_a_flood_pushes_out_no_young_backup_and_stays_bounded():
     assert len(flooded) < MAX_KEPT
     assert {record.taken_s // 3600 for record in flooded} == set(range(48))
     assert len(after(flooded, [10 * DAY_S], 7 * DAY_S)) == 1
+
+
+@pytest.mark.parametrize("evidence", ["check", "test"])
+def test_nothing_expires_while_newer_backups_may_be_unusable(evidence):
+    series = BackupSeries(records=[{"snapshot_id": "old"}], run={"policy": {"keep": {"last": 1}}})
+    getattr(series, evidence).error = "It failed."
+    succeed(series, BackupRecord(snapshot_id="new", taken_s=DAY_S), only_utc)
+    assert [record.snapshot_id for record in series.records] == ["old", "new"]
 
 
 def test_doubtful_backups_expire_only_each_other():

@@ -79,7 +79,7 @@ def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s:
     records = [*map(copy_of, series.records), record]
     on_target = [other for other in records if other.target_id == record.target_id]
     kept = staying_ids(on_target, series.run.policy, min_age_s, zones)
-    if series.check.error:  # the newer backups may be the damaged ones
+    if series.check.error or series.test.error:  # the newer backups may be the damaged ones
         kept.update(other.snapshot_id for other in on_target[:MAX_KEPT])
     if series.test.id:
         kept.add(series.test.snapshot_id)

@@ -8,7 +8,7 @@ from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
 from swarm_manager.core.access.policies import policy_of
-from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
 from swarm_manager.core.backups.restore_places import (
     RestoreError,
     choose_node,
@@ -28,8 +28,6 @@ _RETRY_S = 300
 
 def due_restore(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, now_ns: int) -> list[BackupSeries]:
     """Return the series of one restore that begins now, or that say why it cannot. `now_ns` is the cluster's clock."""
-    if any(target.is_unread for target in view.backup_targets.values()):  # it may have newer backups
-        return []
     lost = [covered for covered in copies if covered.service and view.node_is_gone(covered.copy.node_id)]
     asked = BackupRestore(id=fresh_id, started_s=now_s, is_automatic=True)
     for group in mounted_together(lost):
@@ -53,6 +51,9 @@ def _is_due(view: View, covered: Covered, now_s: int, now_ns: int) -> bool:
     if node is None or series is None or covered.policy is None or is_restoring(series):
         return False
     if series.restore.node_id and series.restore.message and now_s < series.restore.ended_s + _RETRY_S:
+        return False
+    targets = [target_of(view, covered.policy), *(view.backup_targets.get(old.target_id) for old in series.records)]
+    if any(target and target.is_unread for target in targets):  # it may have newer backups
         return False
     missed_since_ns = max(ns(node.status.since), ns(node.status.expected_by))
     return now_ns >= missed_since_ns + covered.policy.restore_after.ToNanoseconds()
