@@ -1,5 +1,6 @@
 """What /proc says of a process. Everything raises OSError when there is none with that id."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,8 +14,28 @@ class Stat(NamedTuple):
 
 def stat(pid: int) -> Stat:
     """The state of a process, and when it started."""
-    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()  # its name may have any bytes
+    fields = _stat_fields(pid)
     return Stat(state=fields[0].decode(), start_time=int(fields[19]))
+
+
+def _stat_fields(pid: int) -> list[bytes]:
+    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()  # its name may have any bytes
+
+
+def command_line(pid: int) -> list[str]:
+    """Return the words with which a process was started."""
+    return Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")[:-1]
+
+
+def childless_members(group: int) -> set[int]:
+    """Return the processes of a group that have no child in it, not even one that they have yet to reap."""
+    parents = {}
+    for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal()):
+        with suppress(OSError):
+            _, parent, its_group, *_ = _stat_fields(pid)
+            if int(its_group) == group:
+                parents[pid] = int(parent)
+    return set(parents) - set(parents.values())
 
 
 def has_tcp_listener(pid: int) -> bool:
