@@ -142,3 +142,30 @@ def test_a_bad_dump_fails(shop):
 def test_a_wrong_password_is_explained(shop, monkeypatch):
     monkeypatch.setitem(shop.env, "POSTGRES_PASSWORD", "hush, wrong")
     assert "set POSTGRES_USER and POSTGRES_PASSWORD" in shop.failure("dump")
+
+
+@pytest.fixture(scope="module")
+def primary():
+    """A server whose synchronous standby is out of reach, as it is for every container that loads a dump."""
+    with Postgres("dash") as server:
+        server.login["PGOPTIONS"] = "-c synchronous_commit=local"
+        server.start("--synchronous-standby-names=standby", "--max-prepared-transactions=2")
+        server.sql(SHOP)
+        server.backup = server.dump()
+        yield server
+
+
+IN_ODD_DATABASE = "\\c \"an 'odd' one\"\n"
+OBSTACLES = {
+    "subscription": IN_ODD_DATABASE + "CREATE SUBSCRIPTION feed CONNECTION '' PUBLICATION p WITH (connect = false);",
+    "prepared": IN_ODD_DATABASE + "BEGIN; CREATE TABLE half (); PREPARE TRANSACTION 'half';",
+    "read-only": "ALTER ROLE CURRENT_USER SET default_transaction_read_only = on;",
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_a_load_needs_no_standby_and_replaces_databases_that_resist(primary, obstacle):
+    before = primary.content()
+    primary.sql(MIGRATION + OBSTACLES[obstacle])
+    primary.load(primary.backup)
+    assert primary.content() == before

@@ -46,6 +46,8 @@ dump() {
 
 # Only the text up to the first object's heading tells the format: a row may hold anything.
 load() {
+    # No standby can reach this container to confirm a commit.
+    PGOPTIONS="$PGOPTIONS -c synchronous_commit=local -c default_transaction_read_only=off"
     case ${start%%; Schema: *} in
     PGDMP* | toc.dat*) pipe whole_dump "pipe archive_as_sql read_dump" ;;
     *'-- PostgreSQL database cluster dump'*)
@@ -65,6 +67,7 @@ archive_as_sql() {
 
 # Leave the server as initdb made it. A dump drops only what it has, and a migration may have added more.
 drop_everything() {
+    pipe list_held_databases release_databases
     sql <<'SQL'
 SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false IS_TEMPLATE false', datname),
        format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = %s', oid),
@@ -78,6 +81,27 @@ SELECT format(statement, rolname)
  WHERE oid >= 16384 AND rolname <> current_user ORDER BY step, oid DESC \gexec
 ALTER ROLE CURRENT_USER RESET ALL;
 SQL
+}
+
+# A database with a subscription or a prepared transaction cannot be dropped. Print a connection string for each.
+list_held_databases() {
+    sql <<'SQL'
+SELECT format($$dbname='%s'$$, regexp_replace(datname, $$['\\]$$, $$\\\&$$, 'g')) FROM pg_database
+ WHERE oid IN (SELECT subdbid FROM pg_subscription) OR datname IN (SELECT database FROM pg_prepared_xacts);
+SQL
+}
+
+# Without its slot, a subscription is dropped without asking its publisher.
+release_databases() {
+    while read -r connection; do
+        sql -d "$connection" <<'SQL'
+SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts WHERE database = current_database() \gexec
+SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname),
+       format('ALTER SUBSCRIPTION %I SET (slot_name = NONE)', subname),
+       format('DROP SUBSCRIPTION %I', subname)
+  FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid WHERE datname = current_database() \gexec
+SQL
+    done
 }
 
 # Such a dump does not name its database. Loaded into the wrong one, it would seem to be restored.
