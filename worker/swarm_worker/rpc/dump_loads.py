@@ -211,7 +211,10 @@ def _listens(pid: int) -> bool:
 
 def _not_started(loading: Loading, container: Container) -> Exception:
     if loading.has_failed_to_start:
-        return RefusedError(f"Service {loading.service} does not start, even without data: {_failure(container)}.")
+        return RefusedError(
+            f"Service {loading.service} does not start, even without data: {_failure(container)}. "
+            "If a deploy broke it, roll that back and restore again."
+        )
     loading.has_failed_to_start = True
     return StartAgainError()
 

@@ -53,7 +53,7 @@ T = TypeVar("T")
 
 _PROGRESS_INTERVAL_S = 0.25
 _RETRY_INTERVAL_S = 1.0
-_NEEDS_MORE = "If it needs a network, or writes to shared storage, restore with --live."
+_NEEDS_MORE = "If a 'load' of your own needs a network, or writes to shared storage, restore with --live."
 _NEEDS_NO_SWAP = "A 'load' of your own can also run in the task, with --live."
 
 
