@@ -24,6 +24,7 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, se
 from swarm_manager.control.volume_checks import refuse_removed, target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
+from swarm_manager.core.backups.anonymous import unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment, skipped_moments
@@ -212,8 +213,12 @@ class _Plan:
                 raise RefusedError(f"Service {series.spec.owner} no longer has the folder {request.volume}", remedy)
         name = request.as_name or name_of(series)
         refuse_removed(view.named(VOLUME, name) or Volume())
-        check_spec(spec := VolumeSpec(annotations=Annotations(name=name)))
-        require(view, ["create"], VOLUME.noun, name)
+        spec = VolumeSpec(annotations=Annotations(name=name))
+        if series.spec.anonymous_target and not request.as_name:  # the engine chose its name
+            require(view, ["create"], VOLUME.noun, series.spec.owner)
+        else:
+            check_spec(spec)
+            require(view, ["create"], VOLUME.noun, name)
         is_taken = view.named(VOLUME, name) is not None or any(name == other for other, _ in self._taken)
         if request.as_name and is_taken:
             raise AlreadyExistsError(f"A volume named {name} exists already; choose another name.")
@@ -283,6 +288,7 @@ class _Plan:
             self._taken.add((restore.volume, restore.node_id))
             record = record_at(view, series, snapshot_id=restore.snapshot_id)
             warnings += restore_warnings(series, record, request.at_s)
+            warnings += unmounted_warnings(view, series)
             if not request.snapshot_id:
                 warnings += skipped_moments(series, record, request.at_s)
             self._reply.restores.add(

@@ -372,3 +372,15 @@ def test_a_failed_load_whose_backups_are_gone_is_named_among_the_lost_data(shop,
     shop.restore("shop_data", "--live")
     assert swarm("backup-target", "rm", "--force", "offsite").code == 0
     assert "on n2 has no backup" in shop.restore("--all").err
+
+
+def test_a_deleted_anonymous_volume_is_restored_under_the_name_that_the_engine_gave_it(shop, cluster):
+    shop.start()
+    name, series = "a" * 64, copy_of(shop.series)
+    series.id = series.spec.annotations.name = name
+    series.spec.owner, series.spec.anonymous_target = "shop_db", "/cache"
+    cluster.put(series)
+    ended = shop.restore(name)
+    assert ended.code == 0, ended.err
+    assert "service update --force shop_db" in ended.err
+    assert cluster.get(VOLUME, name).anonymous.heir == "shop_db"

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, Mount, TaskState, UpdateConfig
 from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.restores import placed
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.findings import Findings
@@ -208,3 +209,24 @@ def test_the_next_volume_of_a_slot_continues_its_backups() -> None:
     write(cluster, cluster.running("db")[0])
     cluster.run(30)
     assert [covered.series and covered.series.id for covered in covered_copies(cluster.snapshot)] == ["series"]
+
+
+@pytest.mark.parametrize("is_global", [False, True])
+def test_a_volume_that_is_restored_before_the_next_deploy_returns_to_its_slot(is_global: bool) -> None:
+    spec = database()
+    if is_global:
+        getattr(spec, "global").SetInParent()
+    cluster, task = started(spec)
+    name = write(cluster, task)
+    cluster.run(30)
+    (covered,) = covered_copies(cluster.snapshot)
+    series = current_series(cluster.snapshot, covered, "series", 0)
+    cluster.remove("db")
+    cluster.run(30)
+    cluster.commit([Change(kind=VOLUME.number, id=covered.volume.id, delete=True)])
+    series.restore.volume, series.restore.node_id = name, task.node_id
+    restored = placed(cluster.snapshot, series, "restored", cluster.now)
+    assert restored is not None
+    cluster.put(restored)
+    cluster.create(spec)
+    assert (task.node_id, name) in places(cluster)

@@ -26,6 +26,7 @@ from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
+from swarm_manager.core.backups.anonymous import origin_of
 from swarm_manager.core.backups.loaders import loader_for, loads_live
 from swarm_manager.core.backups.moments import latest_whole
 from swarm_manager.core.backups.policies import Covered, is_restoring
@@ -152,6 +153,8 @@ def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> V
         volume = Volume(id=fresh_id)
         volume.spec.annotations.name = restore.volume
         volume.spec.annotations.labels.update(series.spec.annotations.labels if is_own else {})
+        if is_own and series.spec.anonymous_target:
+            volume.anonymous.CopyFrom(origin_of(view, series))
     old = copy_on(volume, restore.source_node_id)
     if (is_folder(volume) and old is None) or (loads_live(restore) and not restore.was_lost):
         return None
