@@ -1,12 +1,17 @@
 """A node restores several volumes together, with the real restic and real files."""
 
 import asyncio
+import io
+import re
 import subprocess
 import sys
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
+from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from swarm_api.node_restores_pb2 import StageRestoreRequest, SwapRestoredRequest
+from swarm_worker.rpc.dump_loads import Loading
 from swarm_worker.tasks.runtime import EngineError
 from swarm_worker.volumes.swap import undo_swaps
 
@@ -93,3 +98,39 @@ def test_the_next_worker_takes_back_half_a_swap(tmp_path):
     for _ in range(2):
         assert undo_swaps(tmp_path / "swaps")
         assert in_place() == ["old", "old"]
+
+
+def dump_restore(node, load, warnings=()):
+    """Return a request for the volume `db`, with a function of its scratch files in place of the container."""
+
+    async def load_into(scratches, loading):
+        scratches["db"].prepare("")
+        load(scratches["db"].staging.files)
+        await node.service._feed(loading, "loader")
+
+    (node.create("db") / "table").write_text("rows")
+    node.service._prepared_loading = lambda loader, progress: nullcontext(Loading(loader.task, None, progress, []))
+    node.service._fetched_dump = AsyncMock(return_value=io.BytesIO())
+    node.service._run = AsyncMock(return_value=warnings)
+    node.service._load_into = load_into
+    part = {"id": "r", "volume": "db", "replace": True, "load": {"task_id": "t"}}
+    return StageRestoreRequest(id="r", parts=[part], loaders=[{"task": {"id": "t"}}])
+
+
+@needs_restic
+async def test_a_load_that_reaches_no_volume_is_no_restore(backups):  # noqa: F811
+    with pytest.raises(EngineError, match="wrote nothing to db"):
+        await restore(backups.node, dump_restore(backups.node, lambda _: None))
+
+
+@needs_restic
+async def test_a_load_that_warns_keeps_the_old_files(backups):  # noqa: F811
+    node, said = backups.node, ""
+    request = dump_restore(node, lambda files: (files / "table").unlink(), ["It may lack tables."])
+    async for progress in node.service.StageRestore(request):
+        if progress.is_staged:
+            said = " ".join(progress.warnings)
+            await node.service.SwapRestored(SwapRestoredRequest(id="r"))
+    assert not (node.data("db") / "table").exists()
+    kept = Path(re.search(r"kept on the node in (\S+);", said)[1])
+    assert (kept / "table").read_text() == "rows"

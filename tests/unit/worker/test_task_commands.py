@@ -28,7 +28,9 @@ class Image(TaskCommands):
     async def Exec(self, requests):  # noqa: N802 - an RPC
         command = (await anext(requests)).start.command
         try:
-            process = await asyncio.create_subprocess_exec(*command, env={"PATH": self.path}, stdin=PIPE, stdout=PIPE)
+            process = await asyncio.create_subprocess_exec(
+                *command, env={"PATH": self.path}, stdin=PIPE, stdout=PIPE, stderr=PIPE
+            )
         except FileNotFoundError:
             yield ProcessOutput(end={"exit_code": 127})
             return
@@ -45,7 +47,8 @@ class Image(TaskCommands):
         finally:
             feeding.cancel()
             process.stdin.close()
-            await process.communicate()
+            _, errors = await process.communicate()
+        yield ProcessOutput(stderr=errors)
         yield ProcessOutput(end=self.end or {"exit_code": process.returncode})
 
     async def dump(self, *command):
@@ -105,3 +108,10 @@ async def test_a_dump_that_goes_on_in_the_background_fails(tmp_path):
     script = "(while kill -0 $PPID; do sleep 0.01; done; echo late) & echo early"
     with pytest.raises(RefusedError, match="still wrote"):
         await Image(tmp_path, sh="dash", sleep="sleep").dump("sh", "-c", script)
+
+
+async def test_the_warning_of_a_recipe_is_passed_on(tmp_path):
+    image = Image(tmp_path, sh="dash")
+    command = ["sh", "-c", "echo rows; echo noise >&2; echo 'raftswarm-warning: A part.' >&2"]
+    assert await image.dump(*command) == (b"rows\n", ["A part."])
+    assert await image._run("The load", TaskCommand(command=command)) == ["A part."]

@@ -48,6 +48,7 @@ class Loading:
     dumps: list[tuple[RestoreSnapshotRequest, IO[bytes]]]
     is_patient: bool = False  #: a load may have come too early
     has_failed_to_start: bool = False
+    has_warned: bool = False  #: a load may have left out data
 
     @property
     def service(self) -> str:
@@ -159,6 +160,7 @@ class DumpLoads(BackupHooks):
                 dump.seek(0)
                 warnings = await self._run("The command that restores the dump", part.load, stdin=dump)
                 loading.progress.warnings.extend(warnings)
+                loading.has_warned |= bool(warnings)
         except RefusedError as error:
             container = (await loaders.inspect(self._engine, name)).container
             was_unproved = container.health is Health.NONE and time.monotonic() < began + _PATIENT_SETTLE_S

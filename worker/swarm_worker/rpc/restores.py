@@ -217,6 +217,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             for loading in restore.loadings:
                 with _with_advice("" if restore.request.is_test else _NEEDS_MORE):
                     await self._load_into(scratches, loading)
+                await _on_thread(_judge_load, loading, scratches)
             if not restore.request.is_test:
                 await self._swap(restore, scratches, journal)
         finally:
@@ -270,8 +271,10 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 await _on_thread(scratch.staging.sync)
         kept = {name: scratch for name, scratch in changed.items() if scratch.keeps_old_files}
         for name, scratch in kept.items():
-            if name in restore.parts:
+            if name in restore.unusable:
                 why = f"The service did not start on the files of {name}, so it now has only what the dump has."
+            elif name in restore.parts:
+                why = f"The load into {name} gave a warning."
             else:
                 why = f"The load has also changed {name}."
             place = machine_path(scratch.staging.old_files)
@@ -298,6 +301,16 @@ def _with_advice(advice: str) -> Iterator[None]:
         yield
     except RefusedError as error:
         raise RefusedError(f"{error} {advice}".strip()) from error
+
+
+def _judge_load(loading: Loading, scratches: dict[str, Scratch]) -> None:
+    """Refuse a load whose data went with its container, and keep the old files after one that warned."""
+    written = [scratch for scratch in scratches.values() if not scratch.is_untouched()]
+    if not written:
+        names = ", ".join(part.volume for part, _ in loading.dumps)
+        raise RefusedError(f"The load wrote nothing to {names}; mount it where {loading.service} keeps its data.")
+    for scratch in written:
+        scratch.keeps_old_files |= loading.has_warned and scratch.present is not None
 
 
 def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:

@@ -1,6 +1,7 @@
 """Runs the dumps, loads and hooks of backups in tasks, and takes only evidence for their success."""
 
 import asyncio
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager
 from typing import IO
@@ -19,6 +20,7 @@ _LAST_WORDS_BYTES = 300
 _NOT_STARTED = (126, 127)  # exit codes
 _BROKEN_PIPE = 141
 _DUMP = "The dump command"
+_WARNING = re.compile(r"^raftswarm-warning: ([ -~]+)", re.MULTILINE)  # as the recipes of databases print it
 
 
 class TaskCommands(CommandRpcs):
@@ -31,7 +33,7 @@ class TaskCommands(CommandRpcs):
         async with time_limit(what, command, timeout_s):
             strict, warnings = await self._strict(what, command)
             inputs = None if stdin is None else _parts(stdin)
-            async with aclosing(self._output(what, strict, inputs, may_be_cut=True)) as output:
+            async with aclosing(self._output(what, strict, inputs, warnings, may_be_cut=True)) as output:
                 async for _ in output:
                     pass
         return warnings
@@ -41,7 +43,8 @@ class TaskCommands(CommandRpcs):
         async with time_limit(_DUMP, command):
             strict, warnings = await self._strict(_DUMP, command)
             has_shell = strict.command[0] == "sh" or await self._probe(command.task_id, "sh") is not None
-            async with aclosing(self._marked_output(strict) if has_shell else self._output(_DUMP, strict)) as output:
+            output = self._marked_output(strict, warnings) if has_shell else self._output(_DUMP, strict)
+            async with aclosing(output):
                 async for data in output:
                     await take(data)
         return warnings
@@ -74,13 +77,13 @@ class TaskCommands(CommandRpcs):
         except ValueError:
             raise _failure("The task's shell", end, b"") from None
 
-    async def _marked_output(self, command: TaskCommand) -> AsyncGenerator[bytes]:
+    async def _marked_output(self, command: TaskCommand, warnings: list[str]) -> AsyncGenerator[bytes]:
         """Yield a dump.  A random mark follows it on the same stream, so the mark's arrival proves it whole."""
         mark, has_arrived = new_id().encode(), asyncio.Event()
         words = backup_commands.with_end_mark(command.command, mark.decode())
         marked = _reworded(command, words)
         held = b""  # may be the start of the mark
-        async with aclosing(self._output(_DUMP, marked, _line_after(has_arrived), may_be_cut=True)) as output:
+        async with aclosing(self._output(_DUMP, marked, _line_after(has_arrived), warnings, may_be_cut=True)) as output:
             async for more in output:
                 data = held + more
                 if data.endswith(mark):
@@ -93,9 +96,15 @@ class TaskCommands(CommandRpcs):
             raise RefusedError(f"{_DUMP} ended, but Docker did not deliver all of its output; try again.")
 
     async def _output(
-        self, what: str, command: TaskCommand, inputs: AsyncIterator[bytes] | None = None, *, may_be_cut: bool = False
+        self,
+        what: str,
+        command: TaskCommand,
+        inputs: AsyncIterator[bytes] | None = None,
+        warnings: list[str] | None = None,
+        *,
+        may_be_cut: bool = False,
     ) -> AsyncGenerator[bytes]:
-        """Yield what the command prints; RefusedError in place of the end unless it succeeds."""
+        """Yield what the command prints, and add to `warnings`; RefusedError in place of the end unless it succeeds."""
         last_words = b""
         async with aclosing(self.Exec(_requests(command, inputs))) as outputs:
             async for output in outputs:
@@ -106,6 +115,8 @@ class TaskCommands(CommandRpcs):
                     continue
                 if output.end.exit_code or output.end.error:
                     raise _failure(what, output.end, last_words)
+        if warnings is not None:
+            warnings.extend(_WARNING.findall(last_words.decode(errors="replace")))
 
 
 @asynccontextmanager
