@@ -43,6 +43,7 @@ class Server:
         self.env = {}
         self.container = ContainerSpec()
         self.process = None
+        self.said = ""  # by the latest dump or load
 
     def __enter__(self):
         return self
@@ -111,4 +112,5 @@ class Server:
         added = dict(variable.split("=", 1) for variable in recipe_env(policy, self.container))
         ended = self.run(*getattr(policy, key).command, stdin=stdin, env=self.env | added, check=check)
         assert b"hush" not in ended.stderr
+        self.said = ended.stderr.decode()
         return ended

@@ -139,10 +139,13 @@ def test_the_user_of_the_image_stands_in_for_a_root_with_a_random_password(shop,
         shop.sql("DROP PROCEDURE shop.total")
         shop.sql("USE shop; CREATE PROCEDURE total() SELECT count(*) FROM orders", "app", "theirs")
         shop.sql("SET GLOBAL log_bin_trust_function_creators = 1")  # MySQL's condition for a user's triggers
-        dump = shop.dump()
+        dump, said = shop.dump(), shop.said
         shop.sql(MIGRATION)
         shop.load(dump)
     assert shop.sql(CONTENT) == before
+    shop.load(dump)  # as root, who could drop the databases that it lacks
+    assert shop.sql(CONTENT) == before
+    assert "raftswarm-warning: The dump has no accounts" in said
     shop.load(shop.backup)
 
 
@@ -155,6 +158,7 @@ def test_the_dump_of_an_earlier_command_loads_after_a_migration(shop, arguments)
     shop.sql(MIGRATION)
     shop.load(dump)
     assert shop.sql(CONTENT) == before
+    assert "raftswarm-warning: Another command" in shop.said
 
 
 def test_a_bad_dump_fails(shop):

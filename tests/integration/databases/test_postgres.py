@@ -2,6 +2,7 @@
 
 import gzip
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from swarm_api.specs_pb2 import BackupPolicy
@@ -86,6 +87,18 @@ def test_a_load_undoes_a_migration(shop):
     assert shop.content() == before
 
 
+def test_a_load_ends_a_session_that_comes_back_as_that_of_pg_cron_does(shop):
+    finished = shop.folder / "finished"
+    session = f"DO $$BEGIN WHILE pg_stat_file('{finished}', true) IS NULL LOOP PERFORM pg_sleep(0.1); END LOOP; END$$"
+    with ThreadPoolExecutor() as pool:
+        loading = pool.submit(shop.load, shop.backup)
+        loading.add_done_callback(lambda _: finished.touch())
+        while not loading.done():
+            shop.run("psql", "-c", session, "postgres", env=shop.login, check=False)
+    loading.result()
+    assert shop.sql("\\c shop\nSELECT count(*) FROM orders") == b"1003\n"
+
+
 def test_a_new_server_with_another_password_gets_everything_after_its_setup(shop):
     with Postgres("dash", password="another") as new:
         new.start("-h", "")
@@ -111,6 +124,7 @@ def test_the_dump_of_an_earlier_command_loads_after_a_migration_and_without_its_
     shop.sql(MIGRATION + 'ALTER ROLE reports RENAME TO one; ALTER ROLE "Shop Staff" RENAME TO two;')
     shop.load(dump)
     assert shop.content("pg_dump shop") == before
+    assert ("raftswarm-warning: Another command" in shop.said) == ("pg_dumpall" not in command)
     shop.load(shop.backup)
 
 

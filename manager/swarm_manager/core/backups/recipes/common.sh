@@ -11,6 +11,16 @@ fail() {
     exit 1
 }
 
+# The worker passes this on if it is the last thing said. After a load it also keeps the old files.
+warn() {
+    printf 'raftswarm-warning: %s\n' "$*" >&2
+}
+
+# A dump of single tables looks like a whole one from before a migration.
+warn_of_other_command() {
+    warn "Another command made this dump. It replaces whole databases, also tables that it left out."
+}
+
 # Print the first of these programs that the image has.
 program() {
     for name; do

@@ -77,19 +77,20 @@ dump() {
     fi
     if [ -z "$databases" ]; then
         echo '-- Dump completed'
-        return
+    else
+        set -f
+        IFS=$NEWLINE
+        set -- $databases
+        unset IFS
+        connected "$dumper" $options --comments --routines --events --databases -- "$@"
     fi
-    set -f
-    IFS=$NEWLINE
-    set -- $databases
-    unset IFS
-    connected "$dumper" $options --comments --routines --events --databases -- "$@"
+    [ "$user" = root ] || warn "The dump has no accounts, and only what $user may read; for all, $LOGIN_REMEDY."
 }
 
 load() {
     case $start in
-    "$ALL_DATABASES"*) prepare=drop_everything ;;
-    *"${NEWLINE}CREATE DATABASE "*) prepare=: ;;
+    "$ALL_DATABASES${NEWLINE}USE mysql;"*) prepare=drop_everything ;; # only root's dump lacks nothing
+    "$ALL_DATABASES"* | *"${NEWLINE}CREATE DATABASE "*) prepare=: ;;
     *'/*!40'*) prepare=replace_one_database ;;
     *) refuse_format "MySQL or MariaDB" ;;
     esac
@@ -98,6 +99,10 @@ load() {
     fi
     # A quoted statement may hold the hashes of passwords.
     run_to_the_end load_script "sql $(if_known "$client" --print-query-on-error=0)"
+    case $start in
+    "$ALL_DATABASES"*) ;;
+    *) warn_of_other_command ;;
+    esac
 }
 
 # These logins stay as they are: the next backup needs root's, and MariaDB's image keeps its health check's in a file.
@@ -126,9 +131,7 @@ load_script() {
 # A dump drops only what it has, and a migration may have added more.
 drop_everything() {
     for_databases "CONCAT('DROP DATABASE \`', REPLACE(schema_name, '\`', '\`\`'), '\`;')"
-    case $start in
-    "$ALL_DATABASES${NEWLINE}USE mysql;"*) drop_accounts ;;
-    esac
+    drop_accounts
 }
 
 drop_accounts() {

@@ -54,7 +54,10 @@ load() {
         drop_everything
         run_to_the_end "pipe whole_dump adapt_cluster_dump" "sql -d postgres"
         ;;
-    *'-- PostgreSQL database dump'*'; Type: DATABASE') run_to_the_end "pipe whole_dump adapt_database_dump" sql ;;
+    *'-- PostgreSQL database dump'*'; Type: DATABASE')
+        run_to_the_end "pipe whole_dump adapt_database_dump" sql
+        warn_of_other_command
+        ;;
     *'-- PostgreSQL database dump'*) load_into_default_database ;;
     *) refuse_format PostgreSQL ;;
     esac
@@ -118,6 +121,7 @@ DROP DATABASE IF EXISTS :"name";
 CREATE DATABASE :"name" TEMPLATE template0;
 SQL
     run_to_the_end "pipe whole_dump adapt_database_dump" 'sql -d "$database"'
+    warn_of_other_command
 }
 
 # Parts of the sed scripts below. ENSURE_ROLE is a replacement that creates the role \1 unless it exists.
@@ -126,7 +130,9 @@ ENSURE_ROLE='DO $do$BEGIN EXECUTE $$CREATE ROLE \1$$; EXCEPTION WHEN duplicate_o
 ROLE_NAME='([a-z0-9_]+|"[^"$]+")'
 
 # Passwords are held back until the end, because psql logs in again for each database.
+# A background worker such as pg_cron's is back in the database postgres by the time that the dump drops it.
 adapt_cluster_dump() {
+    end_sessions="SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'postgres';"
     sed -E "$SKIP_ROWS
         1,/^-- PostgreSQL database dump\$/ {
             /^DROP (DATABASE|ROLE|TABLESPACE) /d
@@ -136,6 +142,7 @@ adapt_cluster_dump() {
                 s/ PASSWORD '[^']*'//
             }
         }
+        s/^DROP DATABASE (IF EXISTS )?postgres;\$/ALTER DATABASE postgres ALLOW_CONNECTIONS false; $end_sessions &/
         /^-- PostgreSQL database cluster dump complete\$/ {
             s/.*/SET default_transaction_read_only = off; SELECT '$END_MARK';/
             G
