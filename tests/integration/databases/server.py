@@ -15,7 +15,7 @@ from tests.integration.databases.programs import from_debian
 from tests.ports import free_port
 
 PASSWORD = "hush 'a' \"b\" \\n $(c) `d` #;%s*é"
-TOOLS = "cat chown cp dd grep gzip id mv od rm sed sleep stat sync tail tr truncate wc"
+TOOLS = "cat chown cp cut dd grep gzip id mv od readlink rm sed sleep stat sync tail tr truncate wc"
 
 
 class Server:
@@ -106,6 +106,17 @@ class Server:
             self.stop()
             self.start()
             loading.result()
+
+    def assert_needs_its_data_on_a_mount(self, monkeypatch):
+        holder = next(folder for folder in self.folder.parents if folder.is_mount())
+        monkeypatch.setitem(self.env, "SWARM_MOUNTS", f"/elsewhere\n{holder}")
+        dump = self.dump()
+        assert "outside" not in self.said
+        monkeypatch.setitem(self.env, "SWARM_MOUNTS", "/elsewhere")
+        self.dump()
+        assert "raftswarm-warning: The server keeps its data in /" in self.said
+        assert self._recipe("load", dump, check=False).returncode == 1
+        assert "outside the service's volumes" in self.said
 
     def _recipe(self, key, stdin, check):
         policy = with_recipe(BackupPolicy(database=self.database))

@@ -161,6 +161,10 @@ def test_the_dump_of_an_earlier_command_loads_after_a_migration(shop, arguments)
     assert "raftswarm-warning: Another command" in shop.said
 
 
+def test_data_outside_the_volumes_are_dumped_with_a_warning_and_not_loaded(shop, monkeypatch):
+    shop.assert_needs_its_data_on_a_mount(monkeypatch)
+
+
 def test_a_bad_dump_fails(shop):
     assert "is no dump of MySQL" in shop.failure("load", b"PGDMP")
     assert "cut short" in shop.failure("load", shop.backup[: shop.backup.index(b"LOCK TABLES `orders`")])

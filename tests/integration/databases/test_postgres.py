@@ -141,6 +141,10 @@ def test_the_variables_of_clients_do_for_an_image_without_the_official_ones(shop
     assert b"CREATE ROLE reports;" in shop.dump()
 
 
+def test_data_outside_the_volumes_are_dumped_with_a_warning_and_not_loaded(shop, monkeypatch):
+    shop.assert_needs_its_data_on_a_mount(monkeypatch)
+
+
 def test_a_bad_dump_fails(shop):
     archive = shop.output("pg_dump --format=custom shop")
     assert "is no dump of PostgreSQL" in shop.failure("load", gzip.compress(b""))

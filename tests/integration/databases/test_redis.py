@@ -121,6 +121,11 @@ def test_the_dump_of_an_earlier_command_loads_and_a_bad_one_changes_nothing(serv
     assert server.ask(CONTENT) == EXPECTED
 
 
+def test_data_outside_the_volumes_are_dumped_with_a_warning_and_not_loaded(server, monkeypatch):
+    server.serve()
+    server.assert_needs_its_data_on_a_mount(monkeypatch)
+
+
 def test_a_failed_save_does_not_pass_the_old_file_off_as_a_dump(server):
     server.serve("--save", "")
     server.ask("SAVE\n")

@@ -29,7 +29,7 @@ def test_the_password_on_the_command_line_of_redis_is_in_no_argument(shop, swarm
     shop.start("{database: redis, service: cache}", cache)
     assert swarm("backups", "run").code == 0
     dump = shop.requests[0].dump
-    assert dump.env == ["SWARM_REDIS_REQUIREPASS='hush $(id)'"]
+    assert dump.env == ["SWARM_REDIS_REQUIREPASS='hush $(id)'", "SWARM_MOUNTS=/d"]
     assert "hush" not in f"{dump.command} {shop.series}"
 
 

@@ -14,7 +14,7 @@ def test_redis_is_loaded_with_its_password_and_never_while_it_serves(shop, swarm
     assert "no running task can load it" in shop.restore("shop_data", "--live").err
     assert shop.restore("shop_data").code == 0
     (written,) = shop.writes
-    assert written.load.env == ["SWARM_REDIS_REQUIREPASS=hush"]
+    assert written.load.env == ["SWARM_REDIS_REQUIREPASS=hush", "SWARM_MOUNTS=/data\n/logs"]
     assert shop.running == [0]
 
 

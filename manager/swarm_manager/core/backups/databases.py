@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from swarm_api.specs_pb2 import BackupPolicy, ContainerSpec
+from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.backups import recipes
 
@@ -34,18 +35,24 @@ def with_recipe(policy: BackupPolicy) -> BackupPolicy:
         return policy
     expanded = BackupPolicy()
     expanded.CopyFrom(policy)
-    expanded.dump.command[:] = ["sh", "-euc", f"{script}wait_for_server {_DUMP_WAIT_S}\ndump", "dump"]
-    expanded.load.command[:] = ["sh", "-euc", f"{script}wait_for_server {_LOAD_WAIT_S}\nread_dump", "load"]
+    dump = f"wait_for_server {_DUMP_WAIT_S}\ncheck_data_folder warn\ndump"
+    load = f"wait_for_server {_LOAD_WAIT_S}\ncheck_data_folder fail\nread_dump"
+    expanded.dump.command[:] = ["sh", "-euc", script + dump, "dump"]
+    expanded.load.command[:] = ["sh", "-euc", script + load, "load"]
     return expanded
 
 
 def recipe_env(policy: BackupPolicy, container: ContainerSpec) -> list[str]:
-    """Return the variables that the policy's recipe needs besides the container's own.
+    """Return the variables that the policy's recipe needs besides the container's own."""
+    env = _redis_env(container) if policy.database == BackupPolicy.DATABASE_REDIS else []
+    lasting = [mount.target for mount in container.mounts if mount.type != Mount.TYPE_TMPFS]
+    if policy.database and lasting:
+        env.append("SWARM_MOUNTS=" + "\n".join(lasting))
+    return env
 
-    Redis overwrites its command line, so nothing in the container can read the password from there.
-    """
-    if policy.database != BackupPolicy.DATABASE_REDIS:
-        return []
+
+def _redis_env(container: ContainerSpec) -> list[str]:
+    """Redis overwrites its command line, so nothing in the container can read the password from there."""
     found = {}
     for previous, word in pairwise(["", *_shell_words(container)]):
         if previous in _REDIS_OPTIONS:

@@ -1,5 +1,5 @@
 # What all recipes share. They run in the database's container with `sh -eu`, which may be dash, bash or BusyBox.
-# Each defines `log_in`, `dump` and `load`.
+# Each defines `log_in`, `data_folder`, `dump` and `load`.
 # The next line tells the worker to leave the script as it is.
 # checks its pipes
 export LC_ALL=C
@@ -67,6 +67,23 @@ wait_for_server() {
 is_real_without_port() {
     answer="it has no TCP port, like the temporary server of an image"
     grep -qxE 'postgres|mysqld|mariadbd' /proc/1/comm
+}
+
+# Call $1 if the server's data are on none of the service's mounts, as a load would then go with its container.
+check_data_folder() {
+    [ -n "${SWARM_MOUNTS:-}" ] || return 0
+    data=$(data_folder </dev/null 2>/dev/null) && data=$(readlink -f "$data" 2>/dev/null) || return 0
+    holder=$data
+    while [ -n "$holder" ] && ! is_mount_point "$holder"; do
+        holder=${holder%/*}
+    done
+    printf '%s\n' "$SWARM_MOUNTS" | while IFS= read -r target; do readlink -f "$target" || :; done |
+        grep -qxF "${holder:-/}" ||
+        "$1" "The server keeps its data in $data, outside the service's volumes; a restore needs the volume mounted there."
+}
+
+is_mount_point() {
+    cut -d' ' -f2 /proc/self/mounts | sed 's/\\040/ /g' | grep -qxF "$1"
 }
 
 # Call `load` with the dump unpacked. $start is the text at its beginning, and `whole_dump` prints all of it.

@@ -159,3 +159,7 @@ adapt_dump() {
         -e 's/^SET @@GLOBAL.GTID_PURGED=/SET @ignored=/' \
         -e "s/^-- Dump completed.*/SELECT '$END_MARK';/"
 }
+
+data_folder() {
+    sql -e 'SELECT @@datadir'
+}

@@ -172,3 +172,7 @@ adapt_database_dump() {
         s/^CREATE DATABASE (.*) WITH TEMPLATE = template0 /DROP DATABASE IF EXISTS \\1; &/
         s/^[A-Z].* TO $ROLE_NAME(;| WITH | USING )/$ENSURE_ROLE &/"
 }
+
+data_folder() {
+    sql -c 'SHOW data_directory'
+}

@@ -145,3 +145,7 @@ replace_log() {
     [ -z "$log_folder" ] || rm -f "./$log_folder/$log"*
     cp -p "./$snapshot" "./$log"
 }
+
+data_folder() {
+    config dir
+}
