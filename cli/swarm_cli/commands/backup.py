@@ -50,7 +50,7 @@ _SHOWN = ("service", "stack", "network", "secret", "config", "node", "task")
 @click.option("--check", is_flag=True, help="Verify an existing backup and show what it contains.")
 @format_option
 def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> None:
-    """Back up the cluster's state to an encrypted file, or to standard output (-).
+    """Back up the cluster's state to an encrypted file (-: stdout).
 
     The backup is a consistent snapshot of services, networks, secrets, configs, stacks, nodes, tokens, settings and the
     cluster's certificate authority; the cluster keeps running during the backup. Store the passphrase separately: the
@@ -180,7 +180,7 @@ def restore(
     rehearsal: bool = False,
     **access: str,
 ) -> None:
-    """Create a cluster from a backup, with this machine as its only manager.
+    """Restore a cluster, with this machine as its only manager.
 
     The new cluster has the identity of the old one, so the old nodes can rejoin with their containers: run 'swarm-cli
     rejoin HOST:PORT' on each. Old managers rejoin as workers. Keep old managers that do not rejoin switched off.

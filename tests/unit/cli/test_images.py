@@ -109,6 +109,7 @@ def test_the_commands_of_the_page_on_volumes_run(cluster: ServedCluster, swarm: 
     removal = ["volume", "rm", "db_data"]
     found = printed("use/volumes.md")
     found.remove(removal)
+    found += [["volume", "backup", "db_data", "db.tar.gz"], ["volume", "restore", "--node=n3", "db_copy", "db.tar.gz"]]
     for command in (*found, ["volume", "ls", "--size"], ["service", "rm", "db"], removal):
         assert (done := swarm(*command)).code == 0, (command, done.err)
     assert (engines.restored, names(swarm, "volume", "ls")) == ([b"file"], ["db_copy"])

@@ -20,6 +20,7 @@ CLUSTER_TIMES = frozenset(
         "Meta.created_at",
         "Meta.updated_at",
         "Network.unused_since",
+        "Node.replaceable_until",
         "NodeStatus.expected_by",
         "NodeStatus.since",
         "Problem.since",
