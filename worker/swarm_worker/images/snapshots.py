@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import IO, cast
 
 from google.protobuf.message import DecodeError
-from swarm_api.images.image_archive import BadImageError, sizes_of, whole_archive
+from swarm_api.images.image_archive import MAX_MANIFEST_BYTES, BadImageError, sizes_of, whole_archive
 from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest
 from swarm_api.restic.process import PIPE_BYTES, Process
 
-from swarm_worker.images.download import MAX_MANIFEST_BYTES
 from swarm_worker.images.store import ImageStore
 
 IMAGE_FILE = "image.tar"
