@@ -100,7 +100,9 @@ def restore(sample: Sample, release: str, *source: str) -> None:
     """Restore the cluster, and assert that only its former manager has changed."""
     sample.swarm.cli("restore", *source, "--passphrase-file", "/run/shop/secret", "--advertise-addr", ADDRESS)
     demoted = ["node ls: *.role was 'manager' and is 'worker'", "node ls: *.manager_address was *"]
-    assert_is_whole(sample, release, *demoted, "node ls: *.spec.hostname was *")  # the new node has its name
+    # The new node takes the old one's name.
+    renamed = ["node ls: *.spec.hostname was *", "backups ls *.spec.node_name was 'n1' and is 'n1-*'"]
+    assert_is_whole(sample, release, *demoted, *renamed)
 
 
 def remove_old_node(sample: Sample, release: str) -> None:
