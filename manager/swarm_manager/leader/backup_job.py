@@ -141,8 +141,7 @@ class BackupJob:
             raise BackupError("Its target was removed; add it again, or name another one.")
         if target.is_unread:
             raise BackupError(
-                f"The target {name_of(target)} may have newer backups, and cannot be read; an admin sees why with "
-                "'swarm-cli backup-target ls'."
+                f"The target {name_of(target)} may have newer backups, and cannot be read; have an admin check it."
             )
         await unlock_after_former_leader(self.repositories, target, series)
         if any(record.target_id == target.id for record in (*series.records, *series.lost)):

@@ -117,7 +117,7 @@ def _require_loader(view: View, covered: Covered) -> None:
     if covered.policy.database:
         raise RestoreError(
             f"{subject} that replaces the whole database, so no running task can load it; "
-            "restore it without --live, or under a new name to get the file."
+            "restore it with the service stopped, which is the default, or under a new name to get the file."
         )
     if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
         raise RestoreError(f"{subject}, which a running task has to load; start the service {covered.service}.")
