@@ -2362,6 +2362,7 @@ class DeleteVolumesRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    DEFER_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """forget the copies on nodes that are down; they stay on those disks"""
@@ -2369,6 +2370,8 @@ class DeleteVolumesRequest(_message.Message):
     """a repeated request with the same id is done once"""
     node: _builtins.str
     """only what this node, which may be removed, has under these names; the volumes stay"""
+    defer: _builtins.bool
+    """nodes that are down delete their copies when they return; the names are free before"""
     dry_run: _builtins.bool
     """change nothing: only refuse, or say what would happen"""
     @_builtins.property
@@ -2382,11 +2385,12 @@ class DeleteVolumesRequest(_message.Message):
         force: _builtins.bool = ...,
         request_id: _builtins.str = ...,
         node: _builtins.str = ...,
+        defer: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "force", b"force", "node", b"node", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["defer", b"defer", "dry_run", b"dry_run", "force", b"force", "node", b"node", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
