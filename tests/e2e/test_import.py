@@ -40,9 +40,16 @@ PROJECT = f"""
 name: shop
 services:
   named: {{image: "{POSTGRES_IMAGE}", volumes: ["data:/data"], restart: always, mem_limit: 300m}}
-  unnamed: {{image: "{POSTGRES_IMAGE}", ports: ["5432:5432"], depends_on: [named]}}
+  unnamed:
+    image: {POSTGRES_IMAGE}
+    ports: ["5432:5432"]
+    links: ["named:store"]
+    secrets: [token]
+    configs: [inline]
   agent: {{{SLEEPER}, volumes: ["./motd:/motd:ro"], tmpfs: [/scratch], environment: {{PRICE: $$5}}}}
 volumes: {{data: {{}}}}
+secrets: {{token: {{environment: TOKEN}}}}
+configs: {{inline: {{content: "a=1"}}}}
 """
 
 
@@ -87,6 +94,7 @@ def imported(hosts: list[Host], folder: Path, *flags: str) -> tuple[str, set[str
     print(report)
     assert state(hosts) == before
     assert "no equivalent" not in report
+    assert "is not moved" not in report
     events = f"docker events --since {since} --until {time.time()} --format '{{{{.Action}}}}'"
     return report, {action for host in hosts for action in sh(host, events).splitlines()}
 
@@ -154,16 +162,19 @@ def test_a_compose_host_moves_with_its_data(testbed: Testbed, tmp_path: Path) ->
     (host,) = hosts = testbed.renew(1, IMAGES)
     (tmp_path / "compose.yaml").write_text(PROJECT)
     (tmp_path / "motd").write_text("hello")
-    sh(host, f"{fetch_compose()} -f {tmp_path}/compose.yaml up -d")
+    sh(host, f"TOKEN=made-up {fetch_compose()} -f {tmp_path}/compose.yaml up -d")
     sh(
         host,
         "docker run -d --init --name plain -v notes:/notes busybox:local sleep 9999; docker exec plain touch /notes/a",
     )
     fill(hosts)
 
-    report, events = imported(hosts, tmp_path / "out")
-    assert not events
+    report, events = imported(hosts, tmp_path / "out", "--secrets")
+    assert events == {"exec_create: cat /run/secrets/token", "exec_start: cat /run/secrets/token", "exec_die"}
+    assert "not moved: /inline" in report
 
     move(testbed, tmp_path / "out", report.replace("ADDRESS_OF_n1", host.address))
     check_moved(hosts)
     assert sh(host, "swarm-cli exec plain_plain ls /notes") == "a"
+    assert sh(host, "swarm-cli exec shop_unnamed cat /run/secrets/token") == "made-up"
+    assert query(hosts, "unnamed", "select count(*) from rows", server="store") == "1000"

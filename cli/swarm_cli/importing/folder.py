@@ -82,17 +82,26 @@ def _read_secrets(survey: Survey, stacks: Stacks) -> tuple[dict[str, bytes], dic
     reasons = {}
     engines = {id_: engine for engine in survey.engines.values() for id_ in engine.containers}
     wanted = set(secret_names(stacks))
+    for name, container, path in _secret_places(survey, stacks):
+        if name in wanted and name not in values and container in engines:
+            try:
+                values[name] = read_file(engines[container], container, path)
+            except CliError as error:
+                reasons[name] = f"'cat' in its task did not work: {error}"
+    return values, reasons
+
+
+def _secret_places(survey: Survey, stacks: Stacks) -> Iterator[tuple[str, str, str]]:
+    """Yield the name of a secret, a container that has it, and its path there."""
     for task in (task for tasks in survey.tasks.values() for task in tasks if task["Status"]["State"] == "running"):
         container = task["Status"]["ContainerStatus"]["ContainerID"]
         # The task's own spec: during an update, it may have an older secret at the service's path.
         for reference in task["Spec"]["ContainerSpec"].get("Secrets") or ():
-            name, path = reference["SecretName"], posixpath.join(SECRETS_FOLDER, reference["File"]["Name"])
-            if name in wanted and name not in values and container in engines:
-                try:
-                    values[name] = read_file(engines[container], container, path)
-                except CliError as error:
-                    reasons[name] = f"'cat' in its task did not work: {error}"
-    return values, reasons
+            yield reference["SecretName"], container, posixpath.join(SECRETS_FOLDER, reference["File"]["Name"])
+    for workload in stacks.workloads:
+        containers = [replica.container["Id"] for replica in workload.replicas if replica.container]
+        for name, path in workload.copied_secrets.items():
+            yield from ((name, container, path) for container in containers)
 
 
 def _unread_nodes(survey: Survey) -> Iterator[str]:

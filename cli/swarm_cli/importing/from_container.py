@@ -3,6 +3,8 @@
 The source is what runs, not the project's file: that may have changed, or need variables that are gone.
 """
 
+from collections.abc import Iterator
+
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.syntax.ports import is_any_address
 
@@ -60,6 +62,11 @@ _DERIVED = (
     "Config.Volumes", "HostConfig.Binds", "HostConfig.VolumesFrom", "HostConfig.VolumeDriver", "HostConfig.ConsoleSize",
     "HostConfig.MaskedPaths", "HostConfig.ReadonlyPaths", "HostConfig.ContainerIDFile",
 )  # fmt: skip
+#: What the engine gives a container in a network. A MAC address that was asked for is also in `Config`.
+_ASSIGNED = (
+    "NetworkID", "EndpointID", "Gateway", "IPAddress", "IPPrefixLen", "IPv6Gateway", "GlobalIPv6Address",
+    "GlobalIPv6PrefixLen", "MacAddress", "DNSNames",
+)  # fmt: skip
 
 
 def labels_of(container: Json) -> dict[str, str]:
@@ -78,6 +85,53 @@ def service_of(container: Json) -> tuple[str, str]:
 def from_containers(containers: list[Json], engine: Engine) -> Workload:
     """Translate the containers of one service."""
     newest = max(containers, key=lambda container: container["Created"])
+    workload = _translate(newest, containers, engine)
+    for container in containers:
+        if container is not newest:
+            workload.notes += _replica_notes(container, newest)
+    workload.notes += _lost_circumstances(newest, engine)
+    return workload
+
+
+def _replica_notes(container: Json, newest: Json) -> Iterator[str]:
+    name = container["Name"].lstrip("/")
+    yield f"no longer answers to the name {name}."
+    if _settings(container) != _settings(newest):
+        yield f"{name} has other settings than {newest['Name'].lstrip('/')}, which the file describes."
+
+
+def _settings(container: Json) -> tuple[object, ...]:
+    """Return what equal replicas have in common. The hash covers compose's file, and `docker update` sets numbers."""
+    host = container["HostConfig"]
+    numbers = {key: value for key, value in host.items() if isinstance(value, int) and value}
+    file_hash = labels_of(container).get("com.docker.compose.config-hash")
+    return container["Image"], file_hash, numbers, host.get("RestartPolicy"), host.get("CpusetCpus")
+
+
+def _lost_circumstances(container: Json, engine: Engine) -> Iterator[str]:
+    """Name the settings that show only by what is absent, or in comparison with the image."""
+    config, host = container["Config"], container["HostConfig"]
+    image = engine.images.get(container["Image"], {})
+    if container["State"].get("Paused"):
+        yield "is paused, and runs after the move."
+    if host.get("MaskedPaths") == [] and not host.get("Privileged"):
+        yield "systempaths=unconfined has no equivalent and is left out."
+    for entry in (image.get("Config") or {}).get("Env") or ():
+        variable = entry.partition("=")[0]
+        if variable in (config.get("Env") or ()):
+            yield f"unsets the image's variable {variable}, which is set after the move."
+    if image and not _is_name_of(config["Image"], container["Image"], image.get("RepoTags") or []):
+        yield f"its image no longer has the name {config['Image']}, so another version would run; tag the one you want."
+
+
+def _is_name_of(name: str, image_id: str, tags: list[str]) -> bool:
+    if "@" in name or image_id.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
+        return True
+    short = name.removeprefix("docker.io/").removeprefix("library/")
+    return short in tags or f"{short}:latest" in tags
+
+
+def _translate(newest: Json, containers: list[Json], engine: Engine) -> Workload:
     fields = Fields({"Config": _own_config(newest, engine), "HostConfig": newest["HostConfig"]})
     keys = fields.translate(_CONFIG, "Config.") | fields.translate(_HOST, "HostConfig.")
     defaults = {
@@ -92,6 +146,8 @@ def from_containers(containers: list[Json], engine: Engine) -> Workload:
     image = engine.images.get(newest["Image"], {}).get("Config") or {}
     if image.get("Entrypoint") and not any(newest["Config"].get("Entrypoint") or ()):
         keys["entrypoint"] = []
+    if newest["HostConfig"].get("Init") is False:
+        keys["init"] = False
     restart = fields.take("HostConfig.RestartPolicy") or {}
     keys["restart"] = f"{restart.get('Name') or 'no'}:{restart.get('MaximumRetryCount', 0)}".removesuffix(":0")
     replicas = [Replica(engine.info["Name"], slot, container) for slot, container in enumerate(containers, 1)]
@@ -103,8 +159,10 @@ def from_containers(containers: list[Json], engine: Engine) -> Workload:
     _add_mounts(workload, newest, fields.take("HostConfig.Mounts") or [])
     _add_networks(workload, newest, fields.take("HostConfig.NetworkMode"), engine)
     for entry in filter(None, labels_of(newest).get("com.docker.compose.depends_on", "").split(",")):
-        name, condition, *_ = (*entry.split(":"), "service_started")
+        name, condition, *restarts = (*entry.split(":"), "service_started")
         keys.setdefault("depends_on", {})[name] = {"condition": condition}
+        if "true" in restarts:
+            keys["depends_on"][name]["restart"] = True
     for path in _DERIVED:
         fields.take(path)
     workload.notes += fields.notes()
@@ -142,6 +200,11 @@ def _add_mounts(workload: Workload, container: Json, asked: list[Json]) -> None:
             mount = {"Type": found["Type"], "Target": found["Destination"], "ReadOnly": not found["RW"]}
             if found.get("Propagation") not in (None, "", "rprivate"):
                 mount["BindOptions"] = {"Propagation": found["Propagation"]}
+            for option in found.get("Mode", "").split(","):
+                if option == "nocopy":
+                    put(mount, "VolumeOptions.NoCopy", value=True)
+                elif option in ("z", "Z") and found["Type"] == "bind":
+                    put(mount, "BindOptions.SELinux", option)
             mounts.setdefault(found["Destination"], mount | {"Source": found.get("Name") or found["Source"]})
     for target in sorted(mounts):
         add_mount(workload, mounts[target])
@@ -159,7 +222,25 @@ def _add_networks(workload: Workload, container: Json, mode: str, engine: Engine
             aliases -= {container["Id"][:12], workload.name}
             workload.networks[name] = engine.networks.get(name, {})
             workload.keys.setdefault("networks", {})[name] = {"aliases": sorted(aliases)}
-        if any((endpoint.get("IPAMConfig") or {}).values()):
-            workload.notes.append(f"its fixed address in {name} has no equivalent; use the service's name.")
+        fields = Fields(endpoint)
+        for address in filter(None, (fields.take("IPAMConfig.IPv4Address"), fields.take("IPAMConfig.IPv6Address"))):
+            workload.notes.append(f"its fixed address {address} in {name} is left out; use the service's name.")
+        for link in fields.take("Links") or ():
+            _add_link(workload, link, engine)
+        for path in ("Aliases", *_ASSIGNED):
+            fields.take(path)
+        workload.notes += [f"in {name}, {note}" for note in fields.notes()]
     if not workload.networks:
         workload.keys["network_mode"] = mode if mode in ENGINE_NETWORKS else "bridge"
+
+
+def _add_link(workload: Workload, link: str, engine: Engine) -> None:
+    """Keep a link's alias. As in Docker, only this service knows a name of `external_links`."""
+    target, _, alias = link.partition(":")
+    linked = next((found for found in engine.containers.values() if found["Name"] == f"/{target}"), None)
+    new_target = target
+    if linked and service_of(linked)[0] == workload.stack:
+        new_target = service_of(linked)[1]
+    entry = f"{new_target}:{alias}"
+    if alias not in ("", target, new_target) and entry not in workload.keys.get("external_links", ()):
+        workload.keys.setdefault("external_links", []).append(entry)

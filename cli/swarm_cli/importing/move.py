@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarm_cli.importing.from_container import labels_of
-from swarm_cli.importing.stacks import SWARM_TASK_LABEL, Stacks, data_file
-from swarm_cli.importing.survey import Json, Survey
+from swarm_cli.importing.stacks import Stacks, data_file
+from swarm_cli.importing.survey import SWARM_TASK_LABEL, Json, Survey
 
 _API_PORT = 2377
 _KEEPER_LABEL = "raftswarm.import.keeper"

@@ -5,18 +5,19 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-from swarm_api.naming import STACK_LABEL, TASK_ID_LABEL, name_error
+from swarm_api.naming import STACK_LABEL, name_error
 from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import NetworkSpec
 
 from swarm_cli.errors import InputError
+from swarm_cli.importing.container_files import add_own_files
 from swarm_cli.importing.data import separate_namesakes, with_its_data
 from swarm_cli.importing.from_container import from_containers, labels_of, service_of
 from swarm_cli.importing.from_service import from_service
-from swarm_cli.importing.survey import Json, Survey
+from swarm_cli.importing.left_behind import keeps_subnets, network_notes, own_options, swarm_notes
+from swarm_cli.importing.survey import Json, Survey, is_task
 from swarm_cli.importing.workload import PROJECT_LABEL, Fields, Table, Workload, own_labels, stack_name
 
-SWARM_TASK_LABEL = "com.docker.swarm.task.id"
 _LABELS: Table = {"Labels": ("labels", own_labels)}
 _FILE: Table = {**_LABELS, "Templating.Name": "template_driver"}
 _TABLES: dict[str, Table] = {
@@ -26,7 +27,6 @@ _TABLES: dict[str, Table] = {
     "configs": _FILE,
 }
 _SUBNET: Table = {"Subnet": "subnet", "Gateway": "gateway", "IPRange": "ip_range"}
-_ENGINE_OPTIONS = ("com.docker.network.driver.overlay.vxlanid_list", "com.docker.network.enable_ip")
 
 
 @dataclass(slots=True)
@@ -67,8 +67,15 @@ def translate(survey: Survey) -> Stacks:
     for kind, names in (("secrets", survey.secrets), ("configs", survey.configs)):
         if unused := ", ".join(sorted(name for name in names if (kind, name) not in users)):
             stacks.notes.append(f"No service uses these {kind}, so they are not moved: {unused}.")
+    for name, secret in survey.secrets.items():
+        if secret.get("Driver") or secret.get("Templating"):
+            stacks.notes.append(f"{name}: has a driver or is a template, and becomes the value that one task has now.")
     if any(workload.networks for workload in stacks.workloads):
         stacks.notes.append("Overlay and bridge networks get new subnets; add 'ipam' where you rely on the old ones.")
+    for workload in stacks.workloads:
+        for name, network in workload.networks.items():
+            stacks.notes += [f"{name}: {note}" for note in network_notes(network)]
+    stacks.notes += swarm_notes(survey)
     stacks.documents = {name: _escaped(document) for name, document in stacks.documents.items()}
     return stacks
 
@@ -80,7 +87,7 @@ def _plain_workloads(survey: Survey, notes: list[str]) -> list[Workload]:
             engine.containers.values(), key=lambda found: (not found["State"]["Running"], found["Name"])
         ):
             labels = labels_of(container)
-            if SWARM_TASK_LABEL in labels or TASK_ID_LABEL in labels:
+            if is_task(container):
                 continue
             is_wanted = PROJECT_LABEL in labels or container["State"]["Running"]
             if is_wanted and labels.get("com.docker.compose.oneoff") != "True":
@@ -96,6 +103,9 @@ def _plain_workloads(survey: Survey, notes: list[str]) -> list[Workload]:
     for workload in workloads:
         if len(nodes[workload.stack]) > 1:
             _rename_by_node(workload)
+    for workload, ((node, _), containers) in zip(workloads, services.items(), strict=True):
+        for container in containers:  # after the renaming, since secrets are named after their stack
+            add_own_files(workload, container, survey.engines[node])
     return workloads
 
 
@@ -153,12 +163,9 @@ def _definition(kind: str, name: str, described: Json) -> Json:
     if kind in ("secrets", "configs"):
         definition["file"] = f"../{data_file(kind, name)}"
     elif kind == "networks":
-        options = {
-            key: value for key, value in (described.get("Options") or {}).items() if not key.startswith(_ENGINE_OPTIONS)
-        }
-        if options:
+        if options := own_options(described):
             definition["driver_opts"] = options
-        if described.get("Driver") not in (None, "bridge", "overlay"):
+        if keeps_subnets(described):
             subnets = [Fields(subnet).translate(_SUBNET) for subnet in described["IPAM"].get("Config") or ()]
             definition |= {"driver": described["Driver"], "ipam": {"config": subnets}}
     return definition

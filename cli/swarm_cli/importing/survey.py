@@ -7,10 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from swarm_api.naming import TASK_ID_LABEL
+
 from swarm_cli.errors import CliError, InputError
 
 Json = dict[str, Any]
 
+SWARM_TASK_LABEL = "com.docker.swarm.task.id"
 _TIMEOUT_S = 120
 _IDS_PER_CALL = 200
 _VANISHED = re.compile(r"no such (container|image|volume|task|object)|(task|network) \S+ not found", re.IGNORECASE)
@@ -26,6 +29,7 @@ class Engine:
     images: dict[str, Json] = field(default_factory=dict)
     volumes: dict[str, Json] = field(default_factory=dict)
     networks: dict[str, Json] = field(default_factory=dict)
+    changes: dict[str, list[str] | None] = field(default_factory=dict)  #: of `docker diff`, or None if that failed
 
 
 @dataclass(slots=True)
@@ -76,7 +80,22 @@ def _read_engine(host: str) -> Engine:
         {image["Id"]: image for image in images},
         {volume["Name"]: volume for volume in _read_all(host, "volume")},
         {network["Name"]: network for network in _read_all(host, "network")},
+        {container["Id"]: _changed_paths(host, container["Id"]) for container in containers if not is_task(container)},
     )
+
+
+def is_task(container: Json) -> bool:
+    """Say whether Docker Swarm or Raftswarm made this container."""
+    labels = container["Config"].get("Labels") or {}
+    return SWARM_TASK_LABEL in labels or TASK_ID_LABEL in labels
+
+
+def _changed_paths(host: str, container: str) -> list[str] | None:
+    try:
+        listing = _docker(host, "diff", container).decode(errors="replace")
+    except CliError:
+        return None
+    return [line[2:] for line in listing.splitlines() if line.startswith(("A /", "C /"))]
 
 
 def _read_swarm(manager: Engine, survey: Survey) -> None:

@@ -11,6 +11,8 @@ from swarm_cli.importing.survey import Json
 PROJECT_LABEL = "com.docker.compose.project"
 #: Docker's field, and the compose key with the function that converts its value. Both are paths with dots.
 Table = Mapping[str, str | tuple[str, Callable[[Any], Any]]]
+#: Docker leaves these out unless they are set, so a zero is a setting, too.
+_ZERO_IS_SET = ("StopTimeout", "StopGracePeriod", "MemorySwappiness", "RestartPolicy.Delay")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,7 @@ class Workload:
     copied_volumes: dict[str, str] = field(default_factory=dict)  #: new names by old ones
     data_label: str = ""  #: marks the `data_nodes`, unless there is exactly one
     data_nodes: list[str] = field(default_factory=list)
+    copied_secrets: dict[str, str] = field(default_factory=dict)  #: paths in its plain containers, by the secret's name
 
     @property
     def full_name(self) -> str:
@@ -62,7 +65,10 @@ class Fields:
         keys: Json = {}
         for path, rule in table.items():
             key, convert = (rule, deepcopy) if isinstance(rule, str) else rule
-            if (value := self.take(prefix + path)) and (converted := convert(value)):
+            value = self.take(prefix + path)
+            if value == 0 and path in _ZERO_IS_SET:
+                put(keys, key, convert(value))
+            elif value and (converted := convert(value)):
                 put(keys, key, converted)
         return keys
 
@@ -94,6 +100,8 @@ def stack_name(name: str) -> str:
 
 def duration(nanoseconds: int) -> str:
     """Write a duration in the largest unit that is exact."""
+    if not nanoseconds:
+        return "0s"
     units = (("m", 60 * 10**9), ("s", 10**9), ("ms", 10**6), ("us", 1000), ("ns", 1))
     return next(f"{nanoseconds // size}{unit}" for unit, size in units if nanoseconds % size == 0)
 
@@ -142,6 +150,7 @@ _MOUNT: Table = {
     "Consistency": "consistency",
     "BindOptions.Propagation": "bind.propagation",
     "BindOptions.CreateMountpoint": "bind.create_host_path",
+    "BindOptions.SELinux": "bind.selinux",  # not Docker's: it has this only among the options of a short form
     "VolumeOptions.NoCopy": "volume.nocopy",
     "VolumeOptions.Subpath": "volume.subpath",
     "TmpfsOptions.SizeBytes": "tmpfs.size",
