@@ -342,6 +342,7 @@ class ExecStart(_message.Message):
     DETACH_FIELD_NUMBER: _builtins.int
     DETACH_KEYS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    EVENT_ID_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     user: _builtins.str
     """empty: the container's"""
@@ -356,6 +357,8 @@ class ExecStart(_message.Message):
     """ASCII; empty: Ctrl-P Ctrl-Q"""
     dry_run: _builtins.bool
     """only ask whether the caller may; there is no answer"""
+    event_id: _builtins.str
+    """its id in the events of a standalone container; empty: the engine's"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -380,10 +383,11 @@ class ExecStart(_message.Message):
         detach: _builtins.bool = ...,
         detach_keys: _builtins.bytes = ...,
         dry_run: _builtins.bool = ...,
+        event_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "detach_keys", b"detach_keys", "dry_run", b"dry_run", "env", b"env", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "detach_keys", b"detach_keys", "dry_run", b"dry_run", "env", b"env", "event_id", b"event_id", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

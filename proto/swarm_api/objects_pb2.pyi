@@ -1528,12 +1528,15 @@ class WantedRun(_message.Message):
     STOPPED_FIELD_NUMBER: _builtins.int
     STOP_SIGNAL_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    IS_RESTART_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """counts starts and restarts; 0: it was only created"""
     stopped: _builtins.bool
     """that run is to end, or has ended"""
     stop_signal: _builtins.str
     """for the latest stop or restart; empty: that of the spec"""
+    is_restart: _builtins.bool
+    """a user has asked for this run by a restart"""
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """likewise"""
@@ -1545,10 +1548,11 @@ class WantedRun(_message.Message):
         stopped: _builtins.bool = ...,
         stop_signal: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
+        is_restart: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["number", b"number", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "stopped", b"stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_restart", b"is_restart", "number", b"number", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "stopped", b"stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1579,6 +1583,54 @@ class RunStatus(_message.Message):
     """it has exited, and will be started again"""
     PHASE_EXITED: RunStatus.Phase.ValueType  # 3
 
+    @_typing.final
+    class Act(_message.Message):
+        """A signal or a command, which leaves no other trace in the status."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        @_typing.final
+        class AttributesEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+        NUMBER_FIELD_NUMBER: _builtins.int
+        ACTION_FIELD_NUMBER: _builtins.int
+        ATTRIBUTES_FIELD_NUMBER: _builtins.int
+        number: _builtins.int
+        """one more than that of the act before it"""
+        action: _builtins.str
+        """as in an engine's events, such as `kill`"""
+        @_builtins.property
+        def attributes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            number: _builtins.int = ...,
+            action: _builtins.str = ...,
+            attributes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attributes", b"attributes", "number", b"number"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NUMBER_FIELD_NUMBER: _builtins.int
     PHASE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
@@ -1589,6 +1641,7 @@ class RunStatus(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     UPDATE_ERROR_FIELD_NUMBER: _builtins.int
+    ACTS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """the latest `WantedRun.number` that it has started, or failed to start"""
     phase: Global___RunStatus.Phase.ValueType
@@ -1607,6 +1660,10 @@ class RunStatus(_message.Message):
     """the latest `Task.spec_version` that it has applied, or failed to apply"""
     update_error: _builtins.str
     """why it failed to"""
+    @_builtins.property
+    def acts(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunStatus.Act]:
+        """the latest, oldest first"""
+
     def __init__(
         self,
         *,
@@ -1620,10 +1677,11 @@ class RunStatus(_message.Message):
         image_id: _builtins.str = ...,
         spec_version: _builtins.int = ...,
         update_error: _builtins.str = ...,
+        acts: _abc.Iterable[Global___RunStatus.Act] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

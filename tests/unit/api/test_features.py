@@ -28,6 +28,8 @@ HARMLESS: set[str] = {
     "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
     "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
     "RestoreBackupsRequest.live",  # an old manager knows no other way
+    "ExecStart.event_id",  # an old worker reports no commands
+    "NetworkSpec.written",  # only read back
 }
 
 
