@@ -802,6 +802,8 @@ class Standalone(_message.Message):
     STDIN_ONCE_FIELD_NUMBER: _builtins.int
     PORT_GROUP_FIELD_NUMBER: _builtins.int
     CLIENT_DATA_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
+    HAS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     auto_remove: _builtins.bool
     """remove it, and its anonymous volumes, when it has exited"""
     stdin_once: _builtins.bool
@@ -810,6 +812,10 @@ class Standalone(_message.Message):
     """containers of one group share the ports that they publish under the same number"""
     client_data: _builtins.str
     """what its creator wants to read back; without effect"""
+    shown_name: _builtins.str
+    """set by the manager: the container's name for Docker's clients, if its service has another"""
+    has_image_volumes: _builtins.bool
+    """its image has a VOLUME, so it is placed as a container with data"""
     def __init__(
         self,
         *,
@@ -817,10 +823,12 @@ class Standalone(_message.Message):
         stdin_once: _builtins.bool = ...,
         port_group: _builtins.str = ...,
         client_data: _builtins.str = ...,
+        shown_name: _builtins.str = ...,
+        has_image_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "port_group", b"port_group", "stdin_once", b"stdin_once"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "has_image_volumes", b"has_image_volumes", "port_group", b"port_group", "shown_name", b"shown_name", "stdin_once", b"stdin_once"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,6 +25,8 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "Standalone.shown_name",  # only the manager sets it
+    "Standalone.has_image_volumes",  # an old manager spreads all containers
     "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
     "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
     "RestoreBackupsRequest.live",  # an old manager knows no other way
