@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import zipfile
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,6 +27,12 @@ _DOCKER_PY_NEEDS = (
     "pytest==7.4.4", "pytest-timeout==2.2.0", "paramiko==3.5.1", "requests==2.31.0", "urllib3==1.26.18",
     "websocket-client==1.3.3",
 )  # fmt: skip
+_ANSIBLE = "12.3.0"
+_ANSIBLE_CORE = "2.19.5"
+_ANSIBLE_COLLECTIONS = ("ansible_collections/community/docker/", "ansible_collections/ansible/posix/")
+_TESTCONTAINERS = "4.15.0"
+_DOCKERODE = "5.0.1"
+_PIP = (sys.executable, "-m", "pip", "--quiet")
 _TIMEOUT_S = 600
 
 
@@ -75,6 +82,32 @@ def docker_py() -> Path:
     return _cached(f"docker-py-{_DOCKER_PY}", _unpack_docker_py)
 
 
+def ansible() -> Path:
+    """Return a folder of Python packages with Ansible and its collection for Docker."""
+    return _cached(f"ansible-{_ANSIBLE}", _unpack_ansible)
+
+
+def testcontainers() -> Path:
+    """Return a folder of Python packages with testcontainers."""
+    install = (*_PIP, "install", f"testcontainers=={_TESTCONTAINERS}", "--target")
+    return _cached(f"testcontainers-{_TESTCONTAINERS}", lambda folder: run([*install, folder], timeout_s=_TIMEOUT_S))
+
+
+def dockerode() -> Path:
+    """Return a folder of Node.js modules with dockerode."""
+    install = ("npm", "install", "--ignore-scripts", "--no-audit", f"dockerode@{_DOCKERODE}", "--prefix")
+    prefix = _cached(f"dockerode-{_DOCKERODE}", lambda folder: run([*install, folder], timeout_s=_TIMEOUT_S))
+    return prefix / "node_modules"
+
+
+def _unpack_ansible(folder: Path) -> None:
+    run([*_PIP, "install", "--target", folder, f"ansible-core=={_ANSIBLE_CORE}"], timeout_s=_TIMEOUT_S)
+    with tempfile.TemporaryDirectory(dir=folder) as downloads:
+        run([*_PIP, "download", "--no-deps", "--dest", downloads, f"ansible=={_ANSIBLE}"], timeout_s=_TIMEOUT_S)
+        with zipfile.ZipFile(next(Path(downloads).glob("*.whl"))) as wheel:
+            wheel.extractall(folder, [name for name in wheel.namelist() if name.startswith(_ANSIBLE_COLLECTIONS)])
+
+
 def _unpack_compose_1(folder: Path) -> None:
     with tempfile.TemporaryDirectory(dir=folder) as name:
         archives = Path(name)
@@ -88,11 +121,10 @@ def _unpack_compose_1(folder: Path) -> None:
 
 
 def _unpack_docker_py(folder: Path) -> None:
-    pip = (sys.executable, "-m", "pip", "--quiet")
     source = ("--no-deps", "--no-binary", "docker", f"docker=={_DOCKER_PY}")
-    run([*pip, "download", "--dest", folder, *source], timeout_s=_TIMEOUT_S)
+    run([*_PIP, "download", "--dest", folder, *source], timeout_s=_TIMEOUT_S)
     run(["tar", "-xf", folder / f"docker-{_DOCKER_PY}.tar.gz", "-C", folder, "--strip-components=1"])
-    run([*pip, "install", "--target", folder / "packages", *_DOCKER_PY_NEEDS], timeout_s=_TIMEOUT_S)
+    run([*_PIP, "install", "--target", folder / "packages", *_DOCKER_PY_NEEDS], timeout_s=_TIMEOUT_S)
 
 
 def _from_conda_forge(package: str, version: str, program: str) -> Path:
@@ -105,7 +137,7 @@ def _from_conda_forge(package: str, version: str, program: str) -> Path:
     return _cached(f"{package}-{version}", install) / "root/bin" / program
 
 
-def _cached(name: str, fill: Callable[[Path], None]) -> Path:
+def _cached(name: str, fill: Callable[[Path], object]) -> Path:
     folder = cache_folder().with_name("clients") / name
     with locked(folder.parent):
         if not (folder / "complete").exists():
