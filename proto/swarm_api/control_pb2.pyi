@@ -1748,21 +1748,27 @@ class CreateServiceRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
+    REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     await_images: _builtins.bool
     """as in DeployStackRequest"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
+    @_builtins.property
+    def registry_login(self) -> _specs_pb2.SecretSpec:
+        """used for the image, and created or replaced in the same commit as the service"""
+
     def __init__(
         self,
         *,
         spec: _specs_pb2.ServiceSpec | None = ...,
         request_id: _builtins.str = ...,
         await_images: _builtins.bool = ...,
+        registry_login: _specs_pb2.SecretSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["registry_login", b"registry_login", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["await_images", b"await_images", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["await_images", b"await_images", "registry_login", b"registry_login", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1773,8 +1779,11 @@ class CreateServiceResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SERVICE_FIELD_NUMBER: _builtins.int
+    LOGIN_STORED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    login_stored: _builtins.bool
+    """false although the request had one: the leader is of release 0.3"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     @_builtins.property
@@ -1787,12 +1796,13 @@ class CreateServiceResponse(_message.Message):
         self,
         *,
         service: _objects_pb2.Service | None = ...,
+        login_stored: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         images_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1842,6 +1852,7 @@ class UpdateServiceRequest(_message.Message):
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
+    REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -1873,6 +1884,10 @@ class UpdateServiceRequest(_message.Message):
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """How long the containers of the present tasks have to stop; unset: as their specs say. Not with `task_ids`."""
 
+    @_builtins.property
+    def registry_login(self) -> _specs_pb2.SecretSpec:
+        """as in CreateServiceRequest"""
+
     def __init__(
         self,
         *,
@@ -1889,10 +1904,11 @@ class UpdateServiceRequest(_message.Message):
         allow_mount_changes: _builtins.bool | None = ...,
         await_images: _builtins.bool = ...,
         refresh_image: _builtins.bool = ...,
+        registry_login: _specs_pb2.SecretSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "registry_login", b"registry_login", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "refresh_image", b"refresh_image", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "refresh_image", b"refresh_image", "registry_login", b"registry_login", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -1905,8 +1921,11 @@ class UpdateServiceResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SERVICE_FIELD_NUMBER: _builtins.int
+    LOGIN_STORED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    login_stored: _builtins.bool
+    """as in CreateServiceResponse"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     @_builtins.property
@@ -1919,12 +1938,13 @@ class UpdateServiceResponse(_message.Message):
         self,
         *,
         service: _objects_pb2.Service | None = ...,
+        login_stored: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         images_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2184,7 +2204,10 @@ class CreateNetworkRequest(_message.Message):
 
     SPEC_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    NEEDS_SUBNET_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
+    needs_subnet: _builtins.bool
+    """refuse a network that would have to wait for its subnet; the call waits for that of a removed network"""
     @_builtins.property
     def spec(self) -> _specs_pb2.NetworkSpec: ...
     def __init__(
@@ -2192,10 +2215,11 @@ class CreateNetworkRequest(_message.Message):
         *,
         spec: _specs_pb2.NetworkSpec | None = ...,
         request_id: _builtins.str = ...,
+        needs_subnet: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["needs_subnet", b"needs_subnet", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -586,11 +586,14 @@ class NetworkAttachment(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
     IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
+    UNCLAIMED_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     address: _builtins.str
     """the task's address in it, without prefix length"""
     ipv6_address: _builtins.str
     """empty: the network has IPv4 only"""
+    unclaimed: _builtins.bool
+    """a standalone container that does not run was created with this address, which another has now"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -600,10 +603,11 @@ class NetworkAttachment(_message.Message):
         address: _builtins.str = ...,
         aliases: _abc.Iterable[_builtins.str] | None = ...,
         ipv6_address: _builtins.str = ...,
+        unclaimed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id", "unclaimed", b"unclaimed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,6 +25,9 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "CreateNetworkRequest.needs_subnet",  # with an old manager, the network waits for it
+    "CreateServiceRequest.registry_login",  # the reply says whether it was stored
+    "UpdateServiceRequest.registry_login",
     "Standalone.shown_name",  # only the manager sets it
     "Standalone.has_image_volumes",  # an old manager spreads all containers
     "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
