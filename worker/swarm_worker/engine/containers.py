@@ -17,6 +17,7 @@ from swarm_worker.engine import in_place, parse, registry, spec
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
+from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.engine.images import DockerImages
 from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
@@ -106,7 +107,7 @@ class DockerRuntime:
     def start(self, container_id: str) -> Container:
         """See `Runtime.start`."""
         with _retried_without_network(), self._api.call(LONG_TIMEOUT_S) as client:
-            client.start(container_id)
+            despite_lost_first_network(client, lambda: client.start(container_id))
             inspected = client.inspect_container(container_id)
         self._check_mac_addresses(inspected)
         container = parse.container(inspected)

@@ -1,9 +1,11 @@
 """Changes the networks and limits of a container that exists."""
 
 from collections.abc import Mapping
+from functools import partial
 
 from swarm_worker.engine import parse, spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, DockerApi
+from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.tasks.runtime import CreateOrder, RefusedError
 
 _LIMITS = ("NanoCpus", "Memory", "MemoryReservation", "MemorySwap", "PidsLimit", "CpuShares", "CpusetCpus")
@@ -40,13 +42,15 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
         for index in joining:
             attachment, mac = order.task.networks[index], order.mac_addresses[index]
             name = names[attachment.network_id]
-            client.connect_container_to_network(
+            connect = partial(
+                client.connect_container_to_network,
                 container_id,
                 name,
                 ipv4_address=attachment.address,
                 ipv6_address=attachment.ipv6_address or None,
                 mac_address=mac,
             )
+            despite_lost_first_network(client, connect)
             endpoint = parse.endpoints(client.inspect_container(container_id)).get(name)
             if endpoint and endpoint["MacAddress"] != mac:
                 client.disconnect_container_from_network(container_id, name)
