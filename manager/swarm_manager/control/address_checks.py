@@ -11,10 +11,12 @@ from swarm_api.features import feature_refusal
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
+from swarm_api.standalone_pb2 import ContainerChange
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.allocate.address_review import address_refusals, address_warnings
+from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 
@@ -39,5 +41,6 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
             continue
         if refusal := next(address_refusals(after, network, services), None):
             raise RefusedError(refusal)
-        if isinstance(reply, _WITH_WARNINGS):
+        is_choosing = any(names_an_address(service.spec.task) for service in services)
+        if isinstance(reply, _WITH_WARNINGS) or (isinstance(reply, ContainerChange) and is_choosing):
             reply.warnings.extend(address_warnings(after, network, services))

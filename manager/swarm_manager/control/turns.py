@@ -17,6 +17,7 @@ from swarm_api.spec.networks import shared_service
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.access.changes import changes_access
+from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.nodes import routing_config
 from swarm_manager.core.routes.own_router import reads_labels, routing_ports
@@ -30,7 +31,7 @@ class Mode(Enum):
     INDEPENDENT = auto()  # it refers to nothing and removes nothing
     REFERS = auto()  # it may begin to use other objects
     REMOVES_DATA = auto()  # secrets or configs, and nothing else
-    EXCLUSIVE = auto()  # any other removal, a new dependency, subnet, route or version of data, or new permissions
+    EXCLUSIVE = auto()  # any other removal; a new dependency, subnet, address, route, version of data or permission
 
 
 _EXCLUDES = {
@@ -101,7 +102,7 @@ def mode_of(change_set: ChangeSet, view: View) -> Mode:
         known = view.services.get(change.id)
         if _awaited(service) and (known is None or _awaited(known) != _awaited(service)):
             return Mode.EXCLUSIVE
-        if _changes_routes(view, change):
+        if _changes_routes(view, change) or names_an_address(service.spec.task):
             return Mode.EXCLUSIVE
     return Mode.REFERS
 

@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.addresses import address_number, pool_range
 from swarm_manager.core.allocate.fixed_addresses import chosen_addresses
-from swarm_manager.core.state.objects import is_assigned, is_live, published_ports
+from swarm_manager.core.state.objects import claimed_address, is_assigned, is_live, published_ports
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 from swarm_manager.core.state.transaction import Transaction
 
@@ -155,7 +155,7 @@ def _allocated(view: View, network: Network) -> Iterator[str]:
         yield from (v.address for v in service.endpoint.virtual_ips if v.network_id == network.id)
     for task in view.tasks.values():
         if is_live(task):
-            yield from (a.address for a in task.networks if a.network_id == network.id and a.address)
+            yield from (a.address for a in task.networks if a.network_id == network.id and claimed_address(a))
 
 
 def _subnets(view: View) -> Iterator[str]:

@@ -96,7 +96,9 @@ class Machine:
         elif task.desired_state < record.task.desired_state and record.assigned:
             return  # the desired state only moves forward
         elif (
-            task.desired_state != record.task.desired_state or task.spec_version.index > record.task.spec_version.index
+            task.desired_state != record.task.desired_state
+            or task.spec_version.index > record.task.spec_version.index
+            or task.networks != record.task.networks
         ):
             record.network_generation = event.generation
         grace_s = record.grace_s if record.stop in (Stop.IN_HOOKS, Stop.SIGNALED) else None

@@ -443,7 +443,8 @@ def _endpoint(item: EndpointAssignment, underlay: Family) -> EndpointView:
 
 
 def _task(networks: Mapping[str, NetworkView], macvlans: Iterable[MacvlanView], task: Task) -> TaskView:
-    joined = tuple((a.network_id, a.address) for a in task.networks if a.address and a.network_id in networks)
+    claimed = (attachment for attachment in task.networks if attachment.address and not attachment.unclaimed)
+    joined = tuple((a.network_id, a.address) for a in claimed if a.network_id in networks)
     dns = task.spec.container.dns_config
     direct = tuple(one.network_id for one in macvlans if any(a.network_id == one.network_id for a in task.networks))
     return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())), direct)

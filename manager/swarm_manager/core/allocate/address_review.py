@@ -10,10 +10,17 @@ from swarm_api.objects_pb2 import Network, Service
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import EndpointSpec
 
 from swarm_manager.core.allocate.addresses import usable_range
-from swarm_manager.core.allocate.fixed_addresses import chosen_addresses, is_given_away, services_with_addresses
+from swarm_manager.core.allocate.fixed_addresses import (
+    chosen_addresses,
+    is_given_away,
+    may_share_addresses,
+    needs_its_addresses,
+    services_with_addresses,
+)
 from swarm_manager.core.allocate.subnets import free_subnet
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -30,13 +37,29 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
             if address and (reason := _why_unusable(network, address, subnet)):
                 yield f"Service {name_of(service)} cannot have the address {address} in {name_of(network)}: {reason}."
                 return
-    taken = set()
+    naming: dict[str, list[Service]] = {}
     for service in services_with_addresses(view, network.id):
         ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
         for address in filter(None, (ipv4, ipv6 or (DualStack(*subnets).ipv6(ipv4) if all(subnets) else ""))):
-            if address in taken:
-                yield f"Two services would have the address {address} in {name_of(network)}; choose another for one."
-            taken.add(address)
+            naming.setdefault(address, []).append(service)
+    started = {service.id for service in choosing if not is_at_rest(service)}
+    for address, rivals in naming.items():
+        if len(rivals) == 1:
+            continue
+        running = {rival.id for rival in rivals if needs_its_addresses(view, rival)}
+        if not _can_take_turns(view, network, rivals):
+            yield f"Two services would have the address {address} in {name_of(network)}; choose another for one."
+        elif len(running) > 1 and running & started:
+            yield (
+                f"Address already in use: a running container has {address} in {name_of(network)}; stop that one, or "
+                "choose another address."
+            )
+
+
+def _can_take_turns(view: View, network: Network, rivals: list[Service]) -> bool:
+    """Say whether all are containers with the same addresses: nodes know one IPv6 address for each IPv4 address."""
+    choices = {chosen_addresses(rival.spec.task, network.id) for rival in rivals}
+    return len(choices) == 1 and all(may_share_addresses(view, rival) for rival in rivals)
 
 
 def without_unusable_addresses(view: View, spec: ServiceSpec) -> tuple[ServiceSpec, list[str]]:

@@ -119,7 +119,7 @@ def reserved_addresses(network: Network) -> set[str]:
 def _used_count(view: View, network: Network, span: range) -> int:
     """Count the used addresses, without chosen ones outside the range."""
     used = view.used_addresses(network.id)
-    chosen = (fixed.address for fixed in network.fixed_addresses if fixed.address in used)
+    chosen = {fixed.address for fixed in network.fixed_addresses if fixed.address in used}
     return len(used) - sum(address_number(address) not in span for address in chosen)
 
 

@@ -25,7 +25,13 @@ from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
-from swarm_manager.core.allocate.fixed_addresses import dual_stack, fixed_address_of, reserve_fixed_addresses, take_over
+from swarm_manager.core.allocate.fixed_addresses import (
+    dual_stack,
+    fixed_address_of,
+    may_share_addresses,
+    reserve_fixed_addresses,
+    take_over,
+)
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
@@ -216,6 +222,7 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
 def allocate_attachment(txn: PlanningTransaction, task: Task, attachment: NetworkAttachment, full: set[str]) -> str:
     """Write addresses for the task into the attachment. Return what it has to wait for, if anything."""
     attachment.address, reason = _address_or_reason(txn, task, attachment.network_id, full)
+    attachment.unclaimed = attachment.address in txn.used_addresses(attachment.network_id)
     if not reason and (network := txn.networks[attachment.network_id]).ipv6_subnet:
         attachment.ipv6_address = dual_stack(network).ipv6(attachment.address)
     return reason
@@ -243,7 +250,8 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
         )
         return "", f"Network {name} has no subnet: {reason}."
     if fixed := fixed_address_of(network, task):
-        if take_over(txn, network, fixed.address):
+        claims_at_start = is_at_rest(task) and may_share_addresses(txn, task)
+        if claims_at_start or take_over(txn, network, fixed.address):
             return fixed.address, ""
         return "", f"Its address {fixed.address} in network {name} is still in use by another task."
     if network_id not in full and (address := _address_for_task(txn, network, task)) is not None:

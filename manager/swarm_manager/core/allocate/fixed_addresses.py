@@ -2,17 +2,22 @@
 
 The network lists them, so that nothing else gets one between two tasks.  A task takes the address from its predecessor
 when that has ended, or when its node is down.
+
+Several standalone containers may name one address, as compose's old and new one do. All are created with it, and one
+has the claim; the attachments of the others are `unclaimed`. A start takes the claim from one that does not run.
 """
 
 from ipaddress import IPv6Address
 
 from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_TASK, FixedAddress, Network, Service, Task
+from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import has_ended, is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.allocate.addresses import free_address
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
@@ -61,7 +66,9 @@ def reserve_fixed_addresses(txn: PlanningTransaction, network: Network) -> None:
     named = {fixed.address for fixed in new.fixed_addresses}
     earlier = {fixed.service_id: fixed.address for fixed in network.fixed_addresses if fixed.address not in named}
     for fixed in sorted(new.fixed_addresses, key=lambda fixed: fixed.service_id not in earlier):
-        fixed.address = fixed.address or earlier.get(fixed.service_id) or free_address(txn, new) or ""
+        if not fixed.address:
+            twins = (other.address for other in new.fixed_addresses if other.ipv6_address == fixed.ipv6_address)
+            fixed.address = earlier.get(fixed.service_id) or max(twins) or free_address(txn, new) or ""
     if new != network:
         txn.put(OBJECT_KIND_NETWORK, new)
 
@@ -71,11 +78,47 @@ def fixed_address_of(network: Network, task: Task) -> FixedAddress | None:
     return next((f for f in network.fixed_addresses if f.service_id == task.service_id and f.address), None)
 
 
+def may_share_addresses(view: View, owner: Service | Task) -> bool:
+    """Say whether it may name the address of another container."""
+    return is_standalone(owner) and cluster_version(view.cluster) >= Release(0, 4)
+
+
+def needs_its_addresses(view: View, service: Service) -> bool:
+    """Say whether a standalone container runs, or is about to."""
+    tasks = [task for task in view.tasks_of_service(service.id).values() if is_live(task)]
+    has_exited = any(has_ended(task.status.container.run, service.run.number) for task in tasks)
+    return not (is_at_rest(service) or has_exited) or not all(_is_idle(view, task) for task in tasks)
+
+
+def _is_idle(view: View, task: Task) -> bool:
+    if not task.run.number or has_ended(task.status.container.run, task.run.number):
+        return True
+    return task.run.stopped and (not is_assigned(task) or view.node_is_gone(task.node_id))
+
+
+def claim_addresses(txn: PlanningTransaction, task: Task) -> bool:
+    """Give this copy of a task its addresses that are free or, for a start, can be freed. Return whether it has all."""
+    for attachment in task.networks:
+        if not attachment.unclaimed:
+            continue
+        if is_at_rest(task):
+            attachment.unclaimed = attachment.address in txn.used_addresses(attachment.network_id)
+        else:
+            attachment.unclaimed = not take_over(txn, txn.networks[attachment.network_id], attachment.address)
+    return not any(attachment.unclaimed for attachment in task.networks)
+
+
 def take_over(txn: PlanningTransaction, network: Network, address: str) -> bool:
-    """Take the address from a task whose node is down. Return whether it is free."""
+    """Take the address from a container that does not run, or a task whose node is down. Return whether it is free."""
     holder = _task_with(txn, network, address)
     if holder is None:
         return address not in txn.used_addresses(network.id)
+    if may_share_addresses(txn, holder) and _is_idle(txn, holder):
+        yielding = copy_of(holder)
+        for attachment in yielding.networks:
+            attachment.unclaimed |= attachment.network_id == network.id
+        txn.put(OBJECT_KIND_TASK, yielding)
+        return True
     is_lost = bool(holder.node_id) and txn.node_is_gone(holder.node_id)
     if is_lost:  # its end will not be reported, and other nodes no longer send to it
         if holder.desired_state < TASK_STATE_SHUTDOWN:

@@ -99,7 +99,7 @@ def _networks_of_task(before: Task | None, after: Task | None) -> set[str]:
     def endpoint(task: Task | None) -> object:
         if task is None or not is_live(task) or not is_assigned(task):
             return None
-        return task.node_id, is_serving(task), [(a.network_id, a.address) for a in task.networks]
+        return task.node_id, is_serving(task), [(a.network_id, a.address, a.unclaimed) for a in task.networks]
 
     if endpoint(before) == endpoint(after):
         return set()

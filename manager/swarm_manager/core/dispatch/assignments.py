@@ -289,11 +289,12 @@ def _gateway_key(network_id: str, node_id: str) -> str:
 
 def _endpoints(view: View, network: Network) -> Iterator[Assignment]:
     for task in view.tasks_in_network(network.id).values():
-        if is_assigned(task) and not view.node_is_gone(task.node_id):
+        joined = next(attachment for attachment in task.networks if attachment.network_id == network.id)
+        if is_assigned(task) and not view.node_is_gone(task.node_id) and not joined.unclaimed:
             item = EndpointAssignment(
                 task_id=task.id,
                 network_id=network.id,
-                address=next(a.address for a in task.networks if a.network_id == network.id),
+                address=joined.address,
                 node_id=task.node_id,
                 node_address=view.nodes[task.node_id].status.address,
                 service_id=task.service_id,

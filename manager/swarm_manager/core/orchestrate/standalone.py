@@ -15,6 +15,7 @@ from swarm_api.states import has_ended, is_at_rest
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
 
 from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_service
+from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.allocate.gateways import allocate_gateways
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
@@ -26,6 +27,7 @@ from swarm_manager.core.schedule.inherited_mounts import kept_for
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS
 
 _SLOT = (1, "")
 
@@ -92,6 +94,9 @@ def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
     changed.run.CopyFrom(service.run)
     if task.spec_version != service.spec_version and not service.pending_delete:
         _take_spec(txn, service, changed)
+    if not claim_addresses(txn, changed) and not is_at_rest(changed):  # another container is still stopping
+        changed.run.CopyFrom(task.run)
+        txn.wake(service.id, txn.now_ns + SECOND_NS)
     if changed != task:
         txn.put(TASK.number, changed)
         for attachment in changed.networks:
@@ -106,6 +111,7 @@ def _take_spec(txn: PlanningTransaction, service: Service, task: Task) -> None:
     for attachment in wanted.networks:
         if (old := known.get(attachment.network_id)) is not None:
             attachment.address, attachment.ipv6_address = old.address, old.ipv6_address
+            attachment.unclaimed = old.unclaimed
         elif is_assigned(task) and (reason := allocate_attachment(txn, wanted, attachment, set())):
             task.status.err = reason
             return

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_at_rest, is_standalone
@@ -44,6 +44,11 @@ def is_serving(task: Task) -> bool:
     if task.run.stopped:
         return False
     return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
+
+
+def claimed_address(attachment: NetworkAttachment) -> str:
+    """Return the task's address in the network, unless another container has it for now."""
+    return "" if attachment.unclaimed else attachment.address
 
 
 def stack_of(service: Service) -> str:

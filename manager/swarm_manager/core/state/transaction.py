@@ -23,6 +23,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeLoad, add_task, facts_of
 from swarm_manager.core.state.objects import (
+    claimed_address,
     is_assigned,
     is_live,
     mentions_routes,
@@ -130,7 +131,7 @@ class Transaction(View):
         self.loads = self.loads.update(loads)
 
     def _add_attachments(self, tasks: Iterable[Task]) -> None:
-        attached = [(a.network_id, a.address, task) for task in tasks for a in task.networks]
+        attached = [(a.network_id, claimed_address(a), task) for task in tasks for a in task.networks]
         self.tasks_by_network = _merged(self.tasks_by_network, ((network, task) for network, _, task in attached))
         owners: dict[str, dict[str, str]] = {}
         for network_id, address, task in attached:
@@ -272,8 +273,8 @@ class Transaction(View):
             self.loads = self.loads.set(after, add_task(self.loads.get(after, NO_LOAD), new, 1))
 
     def _index_attachments(self, old: Task | None, new: Task | None) -> None:
-        before = () if old is None else tuple((a.network_id, a.address) for a in old.networks)
-        after = () if new is None else tuple((a.network_id, a.address) for a in new.networks)
+        before = () if old is None else tuple((a.network_id, claimed_address(a)) for a in old.networks)
+        after = () if new is None else tuple((a.network_id, claimed_address(a)) for a in new.networks)
         if not before and not after:
             return
         task_id = (new or old).id  # type: ignore[union-attr]  # one of them is set
