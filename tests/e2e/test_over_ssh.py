@@ -11,13 +11,15 @@ from swarm_api.naming import ROLE_WORKER
 from swarm_api.node_file import NodeFile
 from swarm_api.releases import RELEASE
 
-from testbed import artifacts, roots
+from testbed import artifacts, engine_versions, roots
 from testbed.cluster import Testbed
 from testbed.images import catalogue
 from testbed.machine import Machine
 from testbed.process import wait_until
+from tests import manual
 from tests.e2e.laptop import HANG_UP, Laptop, before_next, containers, relabelled_package, replaced, small_disk
 from tests.e2e.terminal import on_terminal
+from tests.engines import fetched
 
 pytestmark = pytest.mark.timeout(900)  # the first test may have to build the package and the machines' root
 UP = "up admin@n1 admin@n2 admin@n3"
@@ -138,6 +140,14 @@ def test_a_second_run_changes_nothing_and_the_context_deploys(laptop: Laptop, ma
     # Tasks must stay where they are, however long a busy machine makes a node wait.
     laptop.run("swarm-cli cluster update --node-down-after 60s")
     laptop.documented("swarm-cli up")
+
+
+def test_docker_reaches_the_cluster_over_ssh(laptop: Laptop, machines: list[Machine]) -> None:
+    assert "ssh://root@n1/run/raftswarm/docker.sock" in manual.read("use/docker.md#from-another-machine")
+    programs = engine_versions.fetch(fetched("28"), any_package=True)
+    docker = f"{programs}/docker -H ssh://root@n1/run/raftswarm/docker.sock"
+    listed = laptop.run(f"{docker} node ls --format '{{{{.Hostname}}}}'").stdout
+    assert listed.split() == [machine.name for machine in machines]
 
 
 def test_a_removed_manager_hands_over_its_tasks(laptop: Laptop, machines: list[Machine]) -> None:
