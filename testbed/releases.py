@@ -58,10 +58,11 @@ def previous(folder: Path) -> Build:
 
 
 def of_commit(commit: str, folder: Path) -> Build:
-    """Build a commit in an empty folder, which keeps its sources."""
+    """Build a commit in an empty folder, which keeps its sources. It has no web page, which no test opens."""
     archive = str(folder / "source.tar")
     run([*_GIT, "archive", "-o", archive, commit])
     run(["tar", "-xf", archive, "-C", str(folder)])
+    (folder / "manager/web/package-lock.json").unlink(missing_ok=True)  # without it, the build leaves the page out
     return _built(tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"], folder)
 
 

@@ -70,6 +70,7 @@ def follower(counting: Swarm, tmp_path: Path) -> Iterator[Follower]:
     found.process.wait()
 
 
+@pytest.mark.soak
 def test_followed_lines_outlive_every_fault(counting: Swarm, testbed: Testbed, follower: Follower) -> None:
     follower.wait_for_more(5)
     for host in counting.managers:  # the leader, and the manager that the follower is connected to, are among them

@@ -78,6 +78,7 @@ def test_a_new_client_does_its_everyday_work_with_old_managers(cluster: Upgradin
     assert ("early_named" in volumes, "early_data" in volumes) == (False, True), "compose keeps folders too"
 
 
+@pytest.mark.soak
 def test_managers_go_up_and_back_unnoticed(cluster: Upgrading, swarm: Swarm, old: Build, new: Build) -> None:
     before = cluster.containers()
     with cluster.load(budget_s=25, requests_a_second=5):
