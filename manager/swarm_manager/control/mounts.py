@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from google.protobuf.message import Message
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, UpdateServiceRequest
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
@@ -9,12 +10,14 @@ from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.references import members_of
+from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
-from swarm_manager.core.mounts.findings import Findings, Survey
+from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.folder_places import (
     folder_record,
     folders_out_of_reach,
@@ -45,7 +48,7 @@ WOULD_BE_REFUSED = f"This deploy would be refused; {_CONSENT}"
 
 
 class MountReview:
-    """The part of a deploy that concerns mounts.  Deploy its `request`, and then call `conclude`."""
+    """What only a whole compose file tells about mounts.  Deploy its `request`, and then ask for the `terms`."""
 
     def __init__(
         self, before: View, request: DeployStackRequest, survey: Survey | None, *, keeps_files: bool = True
@@ -58,28 +61,24 @@ class MountReview:
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
 
-    def conclude(self, after: View, changes: ChangeSetBuilder, response: DeployStackResponse) -> None:
-        """Record the places of folders, and complete the response.  Raises RefusedError for lack of consent."""
+    def terms(self, after: View) -> MountTerms:
+        """Return what the admission has to know of the deploy."""
         request, findings = self.request, self._findings
         services = [found for spec in request.services if (found := after.named(SERVICE, spec.annotations.name))]
         containers = {name_of(service): service.spec.task.container for service in services}
-        for service in services:
-            old = self._latest.get(name_of(service), ContainerSpec())
-            findings.objections += _objections(self._before, old, service, self._survey)
         findings.objections += data_left_behind(self._before, self._leaving(), containers)
         note_orphaned_volumes(self._before, request.name, services, request.keep_services, findings)
         members = members_of(visible(self._before, SERVICE), request.name)
         findings.objections += second_writers(self._before, request, members)
-        self._record(after, services, changes)
-        objections = _distinct(findings.objections)
-        if request.dry_run:
-            response.objections.extend(objections)
-        if objections and _needs_consent(request):
-            if not request.dry_run:
-                raise _refusal(objections)
-            objections.append(WOULD_BE_REFUSED)
-        response.warnings.extend([*_distinct(findings.warnings), *objections])
-        response.notes.extend(_distinct(findings.notes))
+        return MountTerms(
+            survey=self._survey,
+            needs_consent=needs_consent(request),
+            is_dry_run=request.dry_run,
+            deployed=services,
+            earlier=self._latest,
+            records=self._records(after, services),
+            findings=findings,
+        )
 
     def _leaving(self) -> dict[str, ContainerSpec]:
         """Return the services that the stack has, or had when it was removed, and that the file lacks."""
@@ -99,17 +98,63 @@ class MountReview:
         new = (service for service in services if service.id not in self._before.services)
         return {name_of(one): one.spec.task.container for one in new if is_up or name_of(one) not in self._latest}
 
-    def _record(self, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
+    def _records(self, after: View, services: Sequence[Service]) -> dict[str, Volume]:
         names = set(map(name_of, services))
         records = {name_of(volume): volume for volume in after.volumes.values() if not names.isdisjoint(volume.left_by)}
-        records |= inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
-        if self._survey is not None:
-            for path, places in place_folders(self._before, after, services, self._survey, self._findings).items():
-                records[path] = folder_record(after, path, places, changes.now)
-        for service in services:
-            _untie_excluded(self._before, service, records)
-        for record in records.values():
-            _store(after, changes, without_services(record, names.intersection(record.left_by)))
+        return records | inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
+
+
+def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
+    """Judge the mounts of any write, and record the places of its folders.  Raises RefusedError."""
+    terms = changes.mounts
+    services = _changed_services(view, changes) if terms.deployed is None else terms.deployed
+    if not services and terms.deployed is None:
+        return
+    after = state_after(view, changes.change_set)
+    terms.findings.objections[:0] = [text for service in services for text in _objections(view, service, terms)]
+    _place(view, after, services, changes)
+    for service in services:
+        _untie_excluded(view, service, terms.records)
+    names = set(map(name_of, services))
+    for record in terms.records.values():
+        _store(after, changes, without_services(record, names.intersection(record.left_by)))
+    _answer(terms, reply)
+
+
+def _changed_services(view: View, changes: ChangeSetBuilder) -> list[Service]:
+    """Return the new services that mount something, and those that get another task. A container's mounts stay."""
+    found = []
+    for change in changes.change_set.changes:
+        if change.kind != SERVICE.number or change.delete:
+            continue
+        old, new = view.services.get(change.id), change.object.service
+        is_new = old is None and bool(new.spec.task.container.mounts)
+        is_changed = old is not None and not is_standalone(old) and old.spec.task != new.spec.task
+        if is_new or is_changed:
+            found.append(new)
+    return found
+
+
+def _place(view: View, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
+    terms = changes.mounts
+    if terms.survey is not None:
+        for path, places in place_folders(view, after, services, terms.survey, terms.findings).items():
+            terms.records[path] = folder_record(after, path, places, changes.now)
+
+
+def _answer(terms: MountTerms, reply: Message) -> None:
+    """Add the findings to the reply.  Raises RefusedError for lack of consent."""
+    findings = terms.findings
+    objections = _distinct(findings.objections)
+    if terms.is_dry_run and isinstance(reply, DeployStackResponse):
+        reply.objections.extend(objections)
+    if objections and terms.needs_consent:
+        if not terms.is_dry_run:
+            raise _refusal(objections)
+        objections.append(WOULD_BE_REFUSED)
+    warnings = getattr(reply, "warnings", [])
+    warnings.extend([*_distinct(findings.warnings), *objections])
+    getattr(reply, "notes", warnings).extend(_distinct(findings.notes))
 
 
 def _untie_excluded(view: View, service: Service, records: dict[str, Volume]) -> None:
@@ -118,14 +163,6 @@ def _untie_excluded(view: View, service: Service, records: dict[str, Volume]) ->
         record = records.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
         if (copy := copy_on(record, node_id)) is not None:
             untie(record, copy, name_of(service))
-
-
-def leave_folders(view: View, changes: ChangeSetBuilder, service: Service) -> None:
-    """Let an updated service follow its new constraints, once `review_update` has accepted them."""
-    records: dict[str, Volume] = {}
-    _untie_excluded(view, service, records)
-    for record in records.values():
-        _store(view, changes, record)
 
 
 def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:
@@ -139,21 +176,15 @@ def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:
         changes.create(record)
 
 
-def review_update(view: View, request: UpdateServiceRequest, old: Service, new: Service) -> list[str]:
-    """Return the warnings about the mounts of an updated service.  Raises RefusedError for lack of consent."""
-    objections = _distinct(_objections(view, old.spec.task.container, new, None))
-    if objections and _needs_consent(request):
-        raise _refusal(objections)
-    return objections
-
-
-def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey | None) -> list[str]:
+def _objections(view: View, service: Service, terms: MountTerms) -> list[str]:
+    old = terms.earlier.get(name_of(service), ContainerSpec())
     if (stored := view.services.get(service.id)) is not None:
+        old = stored.spec.task.container
         in_use = admitted_spec(stored).task.container
         if in_use.mounts == service.spec.task.container.mounts:  # a release that never started has no data to hide
             old = in_use
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
-    out_of_reach = folders_out_of_reach(view, service) if survey is None else ()
+    out_of_reach = folders_out_of_reach(view, service) if terms.survey is None else ()
     left = (
         f"Service {name_of(service)} may no longer run on {view.name_of_node(node_id)}, which has its folder {path}."
         for path, node_id in ties_out_of_reach(view, service)
@@ -163,12 +194,12 @@ def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey
         *covered_volumes(view, old, service),
         *out_of_reach,
         *left,
-        *ignored_settings(view, service.spec, survey or {}),
+        *ignored_settings(view, service.spec, terms.survey or {}),
     ]
 
 
-def _needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:
-    """Clients before 0.3 leave the field unset, and could never consent."""
+def needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:
+    """Say whether objections refuse the request. Clients before 0.3 leave the field unset, and could never consent."""
     return request.HasField("allow_mount_changes") and not request.allow_mount_changes
 
 

@@ -14,7 +14,7 @@ from swarm_api.objects_pb2 import SeenImages
 from swarm_api.types_pb2 import FoundData, Platform
 
 from swarm_manager.control.resource import ResourceServicer
-from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.findings import MountTerms, Survey
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
@@ -32,8 +32,13 @@ class Prepared(Generic[R]):
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
     image_platforms: dict[str, list[Platform]] = field(default_factory=dict)  # of new images, by the service's name
     missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
-    mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
+    mount_survey: Survey | None = None  # what the nodes have of the folders and volumes that it mounts
+    surveyed: View | None = None  # the state before they were asked
     found_data: dict[tuple[str, str], FoundData] = field(default_factory=dict)  # for a move; by node id and name
+
+    def mount_terms(self, *, needs_consent: bool = False) -> MountTerms:
+        """Return what the admission needs of these facts."""
+        return MountTerms(self.mount_survey, self.surveyed, needs_consent)
 
 
 #: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission

@@ -28,7 +28,7 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.image_notes import record_images
-from swarm_manager.control.mounts import leave_folders, review_update
+from swarm_manager.control.mounts import needs_consent
 from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
@@ -96,6 +96,7 @@ class ServiceRpcs(PreparingServicer):
             require(snapshot, ["create"], SERVICE.noun, request.spec.annotations.name)
             service = _new_acyclic_service(snapshot, prepared.request.spec)
             changes.create(service)
+            changes.mounts = prepared.mount_terms()
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             warnings = [*prepared.warnings, *backup_warnings(snapshot, service.spec)]
             return CreateServiceResponse(service=service, warnings=warnings)
@@ -128,9 +129,8 @@ class ServiceRpcs(PreparingServicer):
             else:
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
-            warnings = [*prepared.warnings, *review_update(snapshot, request, service, changed)]
-            leave_folders(snapshot, changes, changed)
-            warnings += backup_warnings(snapshot, changed.spec)
+            changes.mounts = prepared.mount_terms(needs_consent=needs_consent(request))
+            warnings = [*prepared.warnings, *backup_warnings(snapshot, changed.spec)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:

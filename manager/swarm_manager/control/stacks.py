@@ -199,7 +199,7 @@ class Deployment:
         )
         response.warnings.extend(warnings)
         response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
-        self._mounts.conclude(self._txn, self._changes, response)
+        self._changes.mounts = self._mounts.terms(self._txn)
         return response
 
     def _deploy_stack(self) -> str:

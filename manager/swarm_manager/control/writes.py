@@ -34,7 +34,8 @@ from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import address_checks, permitted, protection_checks, replica_checks, route_checks, web_checks
+from swarm_manager.control import permitted, web_checks
+from swarm_manager.control.admission import admit
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
@@ -113,10 +114,7 @@ def decide_and_check(decide: Decide[M], snapshot: Snapshot, changes: ChangeSetBu
     reply = decide(snapshot, changes)
     permitted.check(snapshot, changes)
     web_checks.check(snapshot, changes.change_set)
-    address_checks.review(snapshot, changes.change_set, reply)
-    route_checks.review(snapshot, changes.change_set, reply)
-    replica_checks.review(snapshot, changes.change_set, reply)
-    protection_checks.review(snapshot, changes.change_set, reply)
+    admit(snapshot, changes, reply)
     return reply
 
 

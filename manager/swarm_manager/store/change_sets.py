@@ -10,6 +10,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import BACKUP_SERIES, SERVICE, TASK, USER, kind_of, wrap
 from swarm_api.store_pb2 import Change, ChangeSet
 
+from swarm_manager.core.mounts.findings import MountTerms
 from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import timestamp
@@ -114,6 +115,7 @@ class ChangeSetBuilder:
         self.change_set = change_set((), request_id, self.now)
         self.change_set.request_fingerprint = fingerprint
         self.followers: set[str] = set()  # ids of the objects that need no permission (`follow`)
+        self.mounts = MountTerms()  # for `control/admission.py`
 
     def create(self, obj: Any) -> None:
         """Store a new object."""

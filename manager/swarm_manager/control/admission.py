@@ -1,0 +1,21 @@
+"""The one admission for every way in: stacks, services, one-off tasks and containers.
+
+It judges the changes that a handler has decided, not its request, and `writes.decide_and_check` calls it for every
+write and dry run.  So a new RPC has all guards without asking for them.  A handler only adds what the changes cannot
+tell, in `ChangeSetBuilder.mounts`: what the nodes answered, and whether the user consents.
+"""
+
+from google.protobuf.message import Message
+
+from swarm_manager.control import address_checks, mounts, protection_checks, replica_checks, route_checks
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+
+def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
+    """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
+    mounts.review(view, changes, reply)
+    address_checks.review(view, changes.change_set, reply)
+    route_checks.review(view, changes.change_set, reply)
+    replica_checks.review(view, changes.change_set, reply)
+    protection_checks.review(view, changes.change_set, reply)
