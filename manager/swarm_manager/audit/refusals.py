@@ -136,4 +136,4 @@ def _outcome(call: HandledCall, changes: Collection[str]) -> str:
     """What the log says of the call; empty for one that is not recorded."""
     if call.code is grpc.StatusCode.PERMISSION_DENIED:
         return records.DENIED
-    return records.FAILED if call.code in _FAILURES and call.method in changes else ""
+    return records.FAILED if call.code in _FAILURES and (call.is_change or call.method in changes) else ""

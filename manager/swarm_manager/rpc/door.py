@@ -114,6 +114,11 @@ class Door:
                 async for answer in answers:
                     yield answer
 
+    def record_refusal(self, caller: Caller, name: str, code: grpc.StatusCode, reason: str) -> None:
+        """Record a request that an adapter refused before it came to the RPC that would have been audited."""
+        call = HandledCall(caller, name, streams=True, code=code, duration_s=0.0, refusal=reason, is_change=True)
+        self._observer.record(call)
+
     def _admits(self, caller: Caller, method: str) -> bool:
         return caller.refused is None and method in self.rules and caller.role in self.rules[method].roles
 

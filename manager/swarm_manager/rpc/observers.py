@@ -26,6 +26,7 @@ class HandledCall:
     code: grpc.StatusCode
     duration_s: float
     refusal: str = ""  # why this manager refused it; empty when it did not, or the leader did
+    is_change: bool = False  # of an adapter's own request; for an RPC, its rule says that
 
 
 class Observer(Protocol):

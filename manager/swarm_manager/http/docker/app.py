@@ -17,6 +17,7 @@ from swarm_manager.errors import DeniedError
 from swarm_manager.http.docker import routes as routes_package
 from swarm_manager.http.docker.answers import Response, as_docker_error, json_answer
 from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.refusal_audit import audit_refusal
 from swarm_manager.http.docker.routing import Route, unserved_route, unserved_routes
 from swarm_manager.http.docker.translate.versions import NEWEST, format_version, negotiate
 from swarm_manager.rpc.auth import Caller
@@ -71,10 +72,16 @@ class DockerServer:
         await asyncio.get_running_loop().connect_accepted_socket(self._runner.server, connection)
 
     async def _answer(self, route: Route, request: web.Request) -> Response:
+        caller = Caller("", "")
+        call = None
         try:
-            return await route.handler(await self._admit(route, request))
+            caller = await _identify.get()()
+            call = self._admit(route, request, caller)
+            return await route.handler(call)
         except Exception as error:  # noqa: BLE001 - as_docker_error logs bugs
             refusal = as_docker_error(error)
+        if call is None or not call.audited_refusals:
+            audit_refusal(self._door, caller, route, request.path, refusal)
         if request.writer.output_size and request.transport is not None:
             request.transport.close()  # the only way to tell that a stream is incomplete
         answer = json_answer({"message": str(refusal)}, refusal.status)
@@ -82,11 +89,10 @@ class DockerServer:
             answer.force_close()  # the next connection may reach another manager
         return answer
 
-    async def _admit(self, route: Route, request: web.Request) -> Call:
+    def _admit(self, route: Route, request: web.Request, caller: Caller) -> Call:
         if hdrs.ORIGIN in request.headers:  # a browser shows its user's certificate for any site
             raise DeniedError("Docker's API is not for web pages; send the request without an Origin header")
         version = negotiate(request.match_info.get("api_version", ""))
-        caller = await _identify.get()()
         if caller.is_docker_view and not route.is_viewed:
             raise DeniedError("This socket is read-only, and shows only services, tasks, nodes, networks and events")
         return Call(request, version, caller, self._door, self._shared)

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, TypeVar, cast
 
@@ -47,6 +47,7 @@ class Call:
     caller: Caller
     _door: Door
     _shared: dict[type, Any]
+    audited_refusals: list[str] = field(default_factory=list)  # the RPCs whose refusal the door has recorded
 
     def path(self, name: str) -> str:
         """Return a part of the route's path."""
@@ -143,9 +144,14 @@ class Call:
 
     async def _answers(self, rpc: Rpc, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any]:
         rule = calls.rule_of(self._door, rpc.path)
-        async with aclosing(calls.call(self._door, self.caller, rule, _serialized(request))) as answers:
-            async for answer in answers:
-                yield rpc.parse_answer(answer)
+        try:
+            async with aclosing(calls.call(self._door, self.caller, rule, _serialized(request))) as answers:
+                async for answer in answers:
+                    yield rpc.parse_answer(answer)
+        except StatusError as error:
+            if rule.has_request_id or error.code is grpc.StatusCode.PERMISSION_DENIED:
+                self.audited_refusals.append(rpc.path)
+            raise
 
 
 class _QueuedAnswers(AsyncIterator[Answer]):

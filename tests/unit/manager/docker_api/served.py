@@ -23,7 +23,7 @@ class Api:
         self.manager = InProcessManager()
         self.store, self.socket, self.client, self.caller = self.manager.store, socket, client, LOCAL_ADMIN
         self.handlers = dict(handlers_of(self.store, self.manager.sessions, self.manager.reports))
-        self.door = door_to(self.handlers)
+        self.door = door_to(self.handlers, self.manager.observers)
         self.endpoint = DockerEndpoint(self.door, DockerServer(self.door, routes))
 
     async def identify(self) -> Caller:
