@@ -33,6 +33,7 @@ from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
+from swarm_manager.control.service_logins import with_login
 from swarm_manager.control.service_updates import (
     paused,
     promoted,
@@ -101,7 +102,7 @@ class ServiceRpcs(PreparingServicer):
             warnings = [*prepared.warnings, *backup_warnings(snapshot, service.spec)]
             return CreateServiceResponse(service=service, warnings=warnings)
 
-        return await write(self._store, request, CreateServiceResponse, decide)
+        return await write(self._store, request, CreateServiceResponse, with_login(request, decide))
 
     async def UpdateService(self, request: UpdateServiceRequest) -> UpdateServiceResponse:
         """Give a service another spec or an earlier one, or pause, resume or promote its update."""
@@ -142,7 +143,7 @@ class ServiceRpcs(PreparingServicer):
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return UpdateServiceResponse(service=changed, warnings=warnings)
 
-        return await write(self._store, request, UpdateServiceResponse, decide)
+        return await write(self._store, request, UpdateServiceResponse, with_login(request, decide))
 
     async def RemoveService(self, request: RemoveRequest) -> RemoveResponse:
         """Remove a service; it is deleted when its tasks have stopped."""

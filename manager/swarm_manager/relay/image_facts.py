@@ -13,7 +13,7 @@ from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
-from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform
 
 from swarm_manager.control.image_notes import note_of
@@ -45,6 +45,7 @@ class ImageFacts:
         self._nodes = nodes
         self._questions: dict[Hashable, asyncio.Task[Any]] = {}
         self._is_closed = False
+        self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
 
@@ -89,7 +90,9 @@ class ImageFacts:
 
     def resolve(self, service: str, image: str) -> Resolved:
         """What the registry names now. Services with the same logins share the answer."""
-        request = ResolveImageRequest(image=image, sources=sources_of(self._store.snapshot, service, image))
+        request = ResolveImageRequest(
+            image=image, sources=sources_of(self._store.snapshot, service, image, self.new_login)
+        )
         silent = Resolved(problem=f"The registry of {image} did not answer in time.")
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
 
@@ -107,7 +110,7 @@ class ImageFacts:
         if digest not in self._platforms and not is_id and container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
             request = ResolveImageRequest(
                 image=f"{parse_image(container.image).repository}@{digest}",
-                sources=sources_of(self._store.snapshot, wish.spec.annotations.name, container.image),
+                sources=sources_of(self._store.snapshot, wish.spec.annotations.name, container.image, self.new_login),
                 needs_platforms=True,
             )
             self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())

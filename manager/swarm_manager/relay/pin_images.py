@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from swarm_api.control_pb2 import MoveVolumesRequest
+from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import digest_in, is_digest
 from swarm_api.objects_pb2 import SeenImages
@@ -51,6 +51,8 @@ class PinImages:
             return
         key = (caller().id, prepared.request.request_id)
         facts = self._take_facts(key)
+        if isinstance(prepared.request, CreateServiceRequest | UpdateServiceRequest):
+            facts.new_login = prepared.request.registry_login
         try:
             await self._pin(prepared, facts)
         finally:

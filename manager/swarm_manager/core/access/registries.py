@@ -6,26 +6,34 @@ from swarm_api.kinds import SECRET
 from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Node, Secret
+from swarm_api.specs_pb2 import SecretSpec
 from swarm_api.types_pb2 import RegistrySource, RegistrySources
 
 from swarm_manager.core.state.snapshot import View
 
 
-def sources_of(view: View, service: str, image: str) -> RegistrySources:
+def sources_of(view: View, service: str, image: str, new_login: SecretSpec | None = None) -> RegistrySources:
     """The mirrors of the image's registry, then the registry.  Each gets only its own login."""
     registry = parse_image(image).registry
     mirrors = view.cluster.spec.registry_mirrors if view.cluster else ()
     hosts = [*(one.mirror for one in mirrors if one.registry == registry), registry]
-    return RegistrySources(sources=[source_of(view, service, host) for host in hosts])
+    sources = [source_of(view, service, host) for host in hosts]
+    if new_login is not None and new_login.annotations.labels.get(REGISTRY_LABEL) == registry:
+        _log_in(sources[-1], new_login)
+    return RegistrySources(sources=sources)
 
 
 def source_of(view: View, service: str, host: str) -> RegistrySource:
     """How the service of this name talks to a registry."""
     source = RegistrySource(host=host, insecure=is_insecure(view, host))
     if (login := login_of(view, service, host)) is not None:
-        source.username = login.spec.annotations.labels.get(USER_LABEL, "")
-        source.password = login.spec.data.decode(errors="replace")
+        _log_in(source, login.spec)
     return source
+
+
+def _log_in(source: RegistrySource, login: SecretSpec) -> None:
+    source.username = login.annotations.labels.get(USER_LABEL, "")
+    source.password = login.data.decode(errors="replace")
 
 
 def login_of(view: View, service: str, host: str) -> Secret | None:

@@ -1,11 +1,9 @@
 """`--with-registry-auth`: the login that comes with a service becomes one of the cluster's."""
 
 import base64
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 
 import grpc
-from swarm_api.control_pb2 import CreateSecretRequest, RemoveRequest, UpdateSecretRequest
+from swarm_api.control_pb2 import CreateSecretRequest, UpdateSecretRequest
 from swarm_api.images.image_names import parse_image
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.naming import STACK_LABEL
@@ -18,26 +16,17 @@ from swarm_manager.http.docker.translate.fields import Fields, parse_json
 from swarm_manager.rpc.status import StatusError
 
 
-@asynccontextmanager
-async def with_login(call: Call, spec: ServiceSpec) -> AsyncIterator[list[str]]:
-    """Store the request's login, and give the warnings. A new one is removed if the block is refused."""
+def read_login(call: Call, spec: ServiceSpec) -> tuple[SecretSpec | None, list[str]]:
+    """Return the request's login as a secret of the service, and the warnings."""
     auth = registry_auth(call)
     if not auth.text("password"):
         has_token = auth.text("identitytoken") or auth.text("registrytoken")
-        yield ["Raftswarm ignores a registry's token; log in with a password."] if has_token else []
-        return
+        return None, ["Raftswarm ignores a registry's token; log in with a password."] if has_token else []
     registry = parse_image(spec.task.container.image).registry
     login = login_secret(spec.annotations.name, registry, auth.text("username"), auth.text("password"))
     if stack := spec.annotations.labels.get(STACK_LABEL):  # `docker stack rm` removes it
         login.annotations.labels[STACK_LABEL] = stack
-    is_new = await _store(call, login)
-    try:
-        yield [f"The login to {registry} is kept as the secret {login.annotations.name}."] if is_new else []
-    except StatusError as error:
-        if is_new and error.code not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
-            with suppress(StatusError):
-                await call.ask(CONTROL.RemoveSecret, RemoveRequest(id=login.annotations.name))
-        raise
+    return login, []
 
 
 def registry_auth(call: Call) -> Fields:
@@ -49,13 +38,11 @@ def registry_auth(call: Call) -> Fields:
     return Fields(parse_json(text or b"{}", "The header X-Registry-Auth"), "X-Registry-Auth")
 
 
-async def _store(call: Call, login: SecretSpec) -> bool:
-    """Create or update the secret. Return whether it is new."""
+async def store_login(call: Call, login: SecretSpec) -> None:
+    """Create or update the secret, for a leader of 0.3, which ignores a login that comes with a service."""
     try:
         await call.ask(CONTROL.CreateSecret, CreateSecretRequest(spec=login))
     except StatusError as error:
         if error.code is not grpc.StatusCode.ALREADY_EXISTS:
             raise
         await call.ask(CONTROL.UpdateSecret, UpdateSecretRequest(id=login.annotations.name, spec=login))
-        return False
-    return True
