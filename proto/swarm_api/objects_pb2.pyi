@@ -1645,6 +1645,7 @@ class RunStatus(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     UPDATE_ERROR_FIELD_NUMBER: _builtins.int
+    LAST_EXIT_CODE_FIELD_NUMBER: _builtins.int
     ACTS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """the latest `WantedRun.number` that it has started, or failed to start"""
@@ -1664,6 +1665,8 @@ class RunStatus(_message.Message):
     """the latest `Task.spec_version` that it has applied, or failed to apply"""
     update_error: _builtins.str
     """why it failed to"""
+    last_exit_code: _builtins.int
+    """also when it runs again"""
     @_builtins.property
     def acts(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunStatus.Act]:
         """the latest, oldest first"""
@@ -1681,11 +1684,12 @@ class RunStatus(_message.Message):
         image_id: _builtins.str = ...,
         spec_version: _builtins.int = ...,
         update_error: _builtins.str = ...,
+        last_exit_code: _builtins.int = ...,
         acts: _abc.Iterable[Global___RunStatus.Act] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "last_exit_code", b"last_exit_code", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,6 +158,7 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
         if is_at_rest(service):
             _refuse_ports_of_others(view, service)
         run.number += 1
+        run.is_restart = request.action == request.ACTION_RESTART
         service.run.CopyFrom(run)
         ports = allocated_ports(view, service)  # in this commit, so that only one of two starts gets a port
         del service.endpoint.ports[:]

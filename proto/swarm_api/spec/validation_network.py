@@ -136,6 +136,7 @@ def effective(network: Network) -> NetworkSpec:
     """The network's spec without the options that have no effect, which earlier versions accepted."""
     kept = NetworkSpec()
     kept.CopyFrom(network.spec)
+    kept.ClearField("written")
     if network.subnet and not network.ipv6_subnet:
         kept.ipv6 = False
     for config in () if is_macvlan(kept) else kept.ipam:

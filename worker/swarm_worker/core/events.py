@@ -208,6 +208,15 @@ class PauseChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class ActedOn:
+    """A container got a signal, or a command in it began or ended. The words are those of an engine's events."""
+
+    task_id: str
+    action: str
+    attributes: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
 class VolumesWritten:
     """Anonymous volumes of a task's container have got data."""
 
@@ -277,6 +286,7 @@ Event = (
     | ContainerGone
     | HealthChanged
     | PauseChanged
+    | ActedOn
     | VolumesWritten
     | HooksEnded
     | TimerFired

@@ -47,6 +47,7 @@ class Machine:
             events.ContainerGone: self._on_gone,
             events.HealthChanged: self._on_health,
             events.PauseChanged: self._on_pause,
+            events.ActedOn: self._on_act,
             events.VolumesWritten: self._on_volumes,
             events.HooksEnded: self._on_hooks_ended,
             events.TimerFired: self._on_timer,
@@ -290,6 +291,13 @@ class Machine:
             return []
         record.container = replace(record.container, paused=event.paused)
         record.report()
+        return self._plan([event.task_id])
+
+    def _on_act(self, event: events.ActedOn) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None or not is_standalone(record.task):
+            return []
+        standalone.note_act(record, event)
         return self._plan([event.task_id])
 
     def _on_volumes(self, event: events.VolumesWritten) -> list[Effect]:

@@ -14,11 +14,12 @@ from datetime import datetime
 from swarm_api.objects_pb2 import RunStatus
 from swarm_api.types_pb2 import RestartPolicy, TaskState
 
-from swarm_worker.core.events import Container, Health, Phase, Step
+from swarm_worker.core.events import ActedOn, Container, Health, Phase, Step
 from swarm_worker.core.record import Backoff, Stop, TaskRecord
 
 #: As in Docker, the delay before a restart doubles, and begins again after a run of some length.
 MIN_BACKOFF_S, MAX_BACKOFF_S, STABLE_S = 0.1, 60.0, 10.0
+_KEPT_ACTS = 16  # a report replaces one that is not sent yet, so each repeats the acts before it
 _MESSAGES = {
     RunStatus.PHASE_CREATED: "created",
     RunStatus.PHASE_RUNNING: "running",
@@ -35,6 +36,7 @@ def observe(record: TaskRecord, container: Container) -> None:
         run.number, run.error = wanted.number, ""
         record.stop, record.backoff = Stop.NOT_REQUESTED, Backoff.NONE
     if not record.running:
+        run.last_exit_code = container.exit_code
         record.stop = Stop.NOT_REQUESTED
         if wanted.stopped:
             run.number = wanted.number
@@ -94,6 +96,13 @@ def report_news(record: TaskRecord, waiting: str) -> None:
     record.message = waiting or _MESSAGES[record.run.phase]
     if record.status() != record.reported:
         record.report()
+
+
+def note_act(record: TaskRecord, event: ActedOn) -> None:
+    """Add a signal or a command to the next report."""
+    acts = record.run.acts
+    acts.add(number=acts[-1].number + 1 if acts else 1, action=event.action, attributes=event.attributes)
+    del acts[:-_KEPT_ACTS]
 
 
 def take_answer(record: TaskRecord, step: Step, container: Container) -> None:

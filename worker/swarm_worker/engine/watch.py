@@ -28,6 +28,7 @@ from swarm_api import naming
 from swarm_api.ids import short_id
 
 from swarm_worker.core.events import (
+    ActedOn,
     Container,
     ContainerExited,
     ContainerGone,
@@ -208,6 +209,8 @@ class EngineWatch:
             return
         task_id, action = attributes.get(naming.TASK_ID_LABEL, ""), str(event["Action"])
         log.debug("container event", action=action, container_id=short_id(container_id), task_id=task_id)
+        if action == "kill":
+            self._notify(ActedOn(task_id, action, {"signal": attributes.get("signal", "")}))
         if _ends(event):
             self._signaled.add(container_id)
         elif action == "die":

@@ -26,7 +26,7 @@ from swarm_api.containers_pb2 import (
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker import procfs
-from swarm_worker.core.events import Phase, UserConnected
+from swarm_worker.core.events import ActedOn, Phase, UserConnected
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import containers, execs
 from swarm_worker.engine.read_ahead import ReadAhead
@@ -41,6 +41,7 @@ _ATTACH_FAILED = b"exec attach failed"
 _REFUSALS = (b"OCI runtime exec failed", b"cannot exec in", b"unable to find user", _ATTACH_FAILED)  # come as output
 _PAUSED = "The task is paused; let it continue with 'swarm-cli unpause' first."
 _KILLED = 137
+_MAX_EVENT_TEXT = 64
 _START_TIMEOUT_S, _START_POLL_INTERVAL_S = 60.0, 0.1
 _POLL_INTERVAL_S = 1.0
 #: Takes the place of a success.
@@ -54,6 +55,11 @@ class CommandRpcs(ContainerRpcs):
         """Run a command; it is hung up when the caller leaves before its end."""
         start = (await anext(requests)).start
         exec_id = await self._create(start)
+        identity = {"execID": start.event_id[:_MAX_EVENT_TEXT] or exec_id}
+        # All who see the container get its events, and arguments may hold a password.
+        program = " ".join(start.command).partition(" ")[0][:_MAX_EVENT_TEXT]
+        for action in ("exec_create", "exec_start"):
+            self._tasks.post(ActedOn(start.task_id, f"{action}: {program}", identity))
         if start.detach:
             yield ProcessOutput(end=await self._start_detached(exec_id, start))
             return
@@ -76,6 +82,8 @@ class CommandRpcs(ContainerRpcs):
                         yield output
             end = ProcessEnd(detached=True) if given.detached else await self._end(exec_id, start, refusal)
             has_ended = True
+            if not end.detached:
+                self._tasks.post(ActedOn(start.task_id, "exec_die", identity | {"exitCode": str(end.exit_code)}))
         finally:
             if not has_ended:
                 self._background.start(_hang_up(marking))

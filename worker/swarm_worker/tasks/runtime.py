@@ -21,6 +21,7 @@ from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.core.events import (
+    ActedOn,
     Container,
     ContainerExited,
     ContainerGone,
@@ -44,6 +45,7 @@ RuntimeEvent = (
     | ContainerGone
     | HealthChanged
     | PauseChanged
+    | ActedOn
     | VolumesWritten
 )
 

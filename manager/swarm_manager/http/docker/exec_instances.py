@@ -35,6 +35,7 @@ class ExecInstances:
         """Keep an instance, and return its id."""
         own = self._by_caller.setdefault(caller.id, {})
         new_id = secrets.token_hex(32)
+        instance.start.event_id = new_id
         own[new_id] = instance
         size = 0
         for count, exec_id in enumerate([exec_id for exec_id in reversed(own) if not own[exec_id].is_running]):

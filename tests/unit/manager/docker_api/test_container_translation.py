@@ -7,7 +7,7 @@ from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.types_pb2 import Mount, PortConfig
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.translate.container_create import container_spec
-from swarm_manager.http.docker.translate.container_events import container_events
+from swarm_manager.http.docker.translate.change_events import change_events
 from swarm_manager.http.docker.translate.containers import container_json
 from swarm_manager.http.docker.translate.fields import Fields
 
@@ -99,5 +99,5 @@ def test_a_run_between_two_reports_has_both_events():
     change.object.task.spec.standalone.SetInParent()
     change.object.task.status.container.exit_code = 3
     change.object.task.status.container.run.CopyFrom(RunStatus(phase=RunStatus.PHASE_EXITED, started_at="2026"))
-    start, die = container_events(change, 1)
+    start, die = change_events(change, {}, 1)
     assert (start["Action"], die["Action"], die["Actor"]["Attributes"]["exitCode"]) == ("start", "die", "3")

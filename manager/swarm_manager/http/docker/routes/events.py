@@ -2,24 +2,28 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing
 
-from swarm_api.control_pb2 import WatchMessage, WatchRequest
+import grpc
+from swarm_api.control_pb2 import ListRequest, WatchMessage, WatchRequest
 from swarm_api.events_pb2 import EventFilter, ReadEventsRequest, ReadEventsResponse
-from swarm_api.kinds import SERVICE, TASK
+from swarm_api.kinds import NETWORK, SERVICE, TASK, VOLUME
 
 from swarm_manager.http.docker.answers import Response, json_line, stream_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
-from swarm_manager.http.docker.translate.container_events import container_events
+from swarm_manager.http.docker.translate.change_events import change_events
 from swarm_manager.http.docker.translate.events import EVENT_FILTERS, OBJECT_KINDS, docker_events, is_wanted
 from swarm_manager.http.docker.translate.fields import Json
+from swarm_manager.http.docker.translate.networks import engine_networks, network_json
+from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
 _Answer = ReadEventsResponse | WatchMessage
+_WATCHED = (TASK, SERVICE, NETWORK, VOLUME)
 
 
 @routes.get(
@@ -38,21 +42,52 @@ async def events(call: Call) -> Response:
 
     async def lines() -> AsyncGenerator[bytes]:
         async with (
-            call.stream(CONTROL.Watch, WatchRequest(kinds=[TASK.number, SERVICE.number])) as changes,
+            call.stream(CONTROL.Watch, WatchRequest(kinds=[kind.number for kind in _WATCHED])) as changes,
             call.stream(CONTROL.ReadEvents, request) as recorded,
         ):
-            await anext(changes)  # a client that has the headers relies on missing nothing
+            start = await anext(changes)  # a client that has the headers relies on missing nothing
+            networks = await _networks(call)
             async with aclosing(_merged(recorded, changes)) as answers:
                 async for answer in answers:
-                    yield b"".join(json_line(event) for event in _events_in(answer) if is_wanted(event, filters))
+                    if isinstance(answer, WatchMessage):
+                        found = _live_events(answer, networks)
+                    else:
+                        found = _recorded_events(answer, start.version)
+                    yield b"".join(json_line(event) for event in found if is_wanted(event, filters))
 
     return await stream_answer(call, lines())
 
 
-def _events_in(answer: _Answer) -> list[Json]:
-    if isinstance(answer, WatchMessage):
-        return [event for change in answer.events for event in container_events(change, time.time_ns())]
-    return [event for found in answer.events for event in docker_events(found)]
+async def _networks(call: Call) -> dict[str, Json]:
+    """Return the networks that the caller may see, by the target that a spec has for them."""
+    networks = {network["Name"]: network for network in engine_networks()}
+    try:
+        listed = await call.ask(CONTROL.ListNetworks, ListRequest())
+    except StatusError as error:
+        if error.code is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        return networks
+    return networks | {network.id: network_json(network) for network in listed.networks}
+
+
+def _live_events(message: WatchMessage, networks: dict[str, Json]) -> Iterator[Json]:
+    """Yield the events of a commit, and keep `networks` up to date."""
+    # A container ends before it is destroyed, whatever the order within the commit.
+    for change in sorted(message.events, key=lambda change: change.action):
+        network = change.object.network
+        if change.action == change.ACTION_REMOVE:
+            networks.pop(network.id, None)
+        elif network.id:
+            networks[network.id] = network_json(network)
+        yield from change_events(change, networks, time.time_ns())
+
+
+def _recorded_events(answer: ReadEventsResponse, watched_from: int) -> Iterator[Json]:
+    """Yield the events of the history that the watch does not bring."""
+    for event in answer.events:
+        is_watched = event.kind in (NETWORK.number, VOLUME.number) and event.action in ("create", "remove")
+        if not is_watched or event.version <= watched_from:
+            yield from docker_events(event)
 
 
 async def _merged(*streams: AsyncIterator[_Answer]) -> AsyncGenerator[_Answer]:

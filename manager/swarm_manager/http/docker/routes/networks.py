@@ -29,7 +29,7 @@ async def named_network(call: Call) -> Network:
     missing = f"network {call.path('id')} not found"
     with not_found_as(missing):
         network = (await call.ask(CONTROL.GetNetwork, GetRequest(id=call.path("id")))).network
-    if network.pending_delete or call.text("scope", "swarm") != "swarm":
+    if network.pending_delete or call.text("scope") not in ("", network_json(network)["Scope"]):
         raise DockerError(HTTPStatus.NOT_FOUND, missing)
     return network
 
@@ -42,7 +42,7 @@ async def list_networks(call: Call) -> Response:
     return json_answer([network for network in networks if passes(network, filters)])
 
 
-@routes.get("/networks/{id}", differs="Has the containers of all nodes, and no gateway: each node has its own.")
+@routes.get("/networks/{id}", differs="Has the containers of all nodes. Settings without effect read back, too.")
 async def inspect_network(call: Call) -> Response:
     """Describe a network."""
     for builtin in engine_networks():

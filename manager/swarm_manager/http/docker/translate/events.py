@@ -56,7 +56,7 @@ def event_json(noun: str, action: str, actor: str, attributes: dict[str, str], a
 
 def docker_events(event: ClusterEvent) -> list[Json]:
     """Return Docker's events for one of a task or of `OBJECT_KINDS`."""
-    return _container_events(event) if event.kind == TASK.number else [_object_event(event)]
+    return _container_events(event) if event.kind == TASK.number else [object_event(event)]
 
 
 def _container_events(event: ClusterEvent) -> list[Json]:
@@ -76,12 +76,17 @@ def _container_events(event: ClusterEvent) -> list[Json]:
     ]
 
 
-def _object_event(event: ClusterEvent) -> Json:
-    action, actor = _ACTIONS.get(event.action, "update"), event.id
-    if event.kind == VOLUME.number:
-        action, actor = action.replace("remove", "destroy"), event.name
+def object_event(event: ClusterEvent, driver: str = "") -> Json:
+    """Return the event of an object. The history does not have the `driver` of a network or volume."""
+    is_volume = event.kind == VOLUME.number
     attributes = {"name": event.name, "message": event.message, **_ATTRIBUTES.get(event.action, {})}
-    return event_json(KINDS[event.kind].noun, action, actor, attributes, event.at.ToNanoseconds())
+    if driver:
+        attributes["driver" if is_volume else "type"] = driver
+    action, actor = _ACTIONS.get(event.action, "update"), event.name if is_volume else event.id
+    shown = event_json(KINDS[event.kind].noun, action, actor, attributes, event.at.ToNanoseconds())
+    if is_volume or driver == "bridge":  # an engine has other words for what is not Swarm's
+        shown |= {"Action": action.replace("remove", "destroy"), "scope": "local"}
+    return shown
 
 
 def is_wanted(event: Json, filters: Filters) -> bool:
