@@ -19,6 +19,7 @@ from swarm_api.standalone_pb2 import (
 from swarm_api.states import is_standalone
 
 from swarm_manager.control.permitted import sees
+from swarm_manager.core.access.container_names import docker_name
 from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, describe, is_settled, obstacle
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -71,20 +72,20 @@ def find_container(view: View, text: str) -> Owner:
     service = view.named(SERVICE, name)
     if service is not None and is_standalone(service) and sees(view)(service):
         return service
-    found = [
-        owner
-        for owner in _owners(view)
-        if hex_id(owner.id).startswith(name) or (isinstance(owner, Task) and _is_name_of(owner, name))
-    ]
+    found = [owner for owner in _owners(view) if hex_id(owner.id).startswith(name) or _is_name_of(owner, name)]
     if not found or not name:
         raise NotFoundError(f"No such container: {text[:_SHOWN]}")
+    if len(found) > 1 and _is_name_of(found[0], name):
+        raise BadRequestError(f"Containers of {len(found)} projects are named {name}; give the id of one.")
     if len(found) > 1:
         raise BadRequestError(f"The ids of {len(found)} containers begin with {name}; give more of the id.")
     return found[0]
 
 
-def _is_name_of(task: Task, name: str) -> bool:
-    return name in (container_name(task), task.status.container.container_id)
+def _is_name_of(owner: Owner, name: str) -> bool:
+    if isinstance(owner, Service):
+        return name == docker_name(owner)
+    return name in (container_name(owner), owner.status.container.container_id)
 
 
 def _owners(view: View) -> Iterator[Owner]:

@@ -20,6 +20,7 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import given_by, has_admin
+from swarm_manager.core.schedule.inherited_mounts import origin_of_unrecorded
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller
@@ -71,6 +72,8 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
     asked = list(verbs)
     volume = view.named(VOLUME, name) if kind == VOLUME.noun else None
     known_as = volume.anonymous.service if volume is not None and volume.HasField("anonymous") else name
+    if kind == VOLUME.noun and volume is None and (origin := origin_of_unrecorded(view, name)):
+        known_as = origin.service
     if not any(allowed.may(verb, kind, known_as) for verb in asked):
         raise DeniedError(*refusal(caller().id, allowed, asked[0], kind, name))
 

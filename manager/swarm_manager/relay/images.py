@@ -47,6 +47,7 @@ from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
+from swarm_manager.core.access.pulled_images import pulled_digest
 from swarm_manager.core.backups.loaders import loading_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -132,7 +133,10 @@ class ImageRpcs:
     async def InspectImage(self, request: InspectImageRequest) -> bytes:
         """Return what the engine of a node says of the image that a task would get."""
         view, name = await self._store.catch_up(), _required(request.name)
-        claims = await sources.search(view, self._nodes, name)
+        pulled = pulled_digest(view, grants(view), name)
+        claims = await sources.search(view, self._nodes, pinned_name(name, pulled)) if pulled else {}
+        if not any(claims.values()):
+            claims = await sources.search(view, self._nodes, name)
         if not any(claims.values()) and (digest_in(name) or ID_PREFIX.fullmatch(request.name)):
             name = pinned_name(name, digest_in(name)) if "@" in name else request.name
             claims = await sources.survey(self._nodes, claims, name)

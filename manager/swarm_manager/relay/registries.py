@@ -5,19 +5,21 @@ from swarm_api.images.image_names import is_registry, parse_image
 from swarm_api.kinds import NODE
 from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import Node
-from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest
+from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.validation_container import image_problems
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Remedy
 
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.pulled_images import noting_services, pulling_service
 from swarm_manager.core.access.registries import is_insecure, login_of, source_of, sources_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import method
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
 
 
@@ -40,14 +42,21 @@ class RegistryRpcs:
     async def ResolveImage(self, request: ResolveImageRequest) -> bytes:
         """The digest that an image has in its registry."""
         view = await self._store.catch_up()
+        added = ResolveImageResponse()
+        if not request.service:
+            request.service = pulling_service(view, grants(view), request.image)
+            added.note_for.extend(noting_services(grants(view), request.image))
         require_image_for(view, request.service, request.image)
         request.sources.CopyFrom(sources_of(view, request.service, request.image))
         for source in request.sources.sources:
             if request.login.password and source.host == parse_image(request.image).registry:
                 source.username, source.password = request.login.username, request.login.password
         if request.pull:
-            return await self._recorded(self._trusted_node(view), request, "pull image to", request.image)
-        return await answer_of(self._nodes, self._trusted_node(view).id, method(), request)
+            answer = await self._recorded(self._trusted_node(view), request, "pull image to", request.image)
+        else:
+            answer = await answer_of(self._nodes, self._trusted_node(view).id, method(), request)
+        added.MergeFromString(answer)
+        return added.SerializeToString()
 
     async def PublishImage(self, request: PublishImageRequest) -> bytes:
         """Send an image from a node to its registry."""

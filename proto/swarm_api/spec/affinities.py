@@ -94,7 +94,8 @@ def _label_test(pattern: str) -> Callable[[Task], bool]:
 
 def _container_names(task: Task) -> tuple[str, ...]:
     if is_standalone(task):
-        return (task.service_annotations.name, hex_id(task.service_id), short_id(hex_id(task.service_id)))
+        names = filter(None, (task.service_annotations.name, task.spec.standalone.shown_name))
+        return (*names, hex_id(task.service_id), short_id(hex_id(task.service_id)))
     return (stable_task_name(task), task.id, container_name(task))
 
 

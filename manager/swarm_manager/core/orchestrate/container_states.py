@@ -1,13 +1,15 @@
 """Containers as Docker's clients see them: their state, and whether their nodes have done what was asked."""
 
 from swarm_api.ids import hex_id
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE
 from swarm_api.naming import container_name
-from swarm_api.objects_pb2 import RunStatus, Service, Task
+from swarm_api.objects_pb2 import RunStatus, Service, Task, TaskStatus
+from swarm_api.spec.networks import shared_service
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
+from swarm_manager.core.access.container_names import docker_name
 from swarm_manager.core.orchestrate.standalone import task_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -28,7 +30,7 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
     if isinstance(owner, Task):
         found = ClusterContainer(name=container_name(owner), task=owner, ports=owner.status.host_ports)
     else:
-        found = ClusterContainer(name=name_of(owner), service=owner, task=task_of(view, owner))
+        found = ClusterContainer(name=docker_name(owner), service=owner, task=task_of(view, owner))
         found.service.ClearField("history")
         found.service.ClearField("previous_spec")
     found.id, found.state = hex_id(owner.id), _state(view, found.task)
@@ -81,4 +83,15 @@ def obstacle(view: View, service: Service, task: Task) -> str:
         return run.update_error
     if is_live(task) and is_assigned(task) and view.node_is_gone(task.node_id) and not is_settled(service, task):
         return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
-    return service.planning_error or task.status.err
+    return service.planning_error or ("" if _awaits_new_partner(view, task) else task.status.err)
+
+
+def _awaits_new_partner(view: View, task: Task) -> bool:
+    """Say whether the task only waits while a node creates the container whose network it shares."""
+    partner = view.named(SERVICE, shared_service(task.spec))
+    if partner is None or partner.run.number or task.status.waiting_for != TaskStatus.WAITING_FOR_SERVICES:
+        return False
+    coming = task_of(view, partner)
+    if coming is None or not is_standalone(coming) or not is_live(coming):
+        return False
+    return not coming.status.err and not view.node_is_gone(coming.node_id)

@@ -8,9 +8,11 @@ from collections.abc import Iterable
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.state.objects import copy_of
@@ -80,6 +82,18 @@ def without_deleted_volumes(view: View, task: Task) -> Task:
         if mount.inherited and view.named(VOLUME, mount.source) is None:
             current.spec.container.mounts.remove(mount)
     return current
+
+
+def origin_of_unrecorded(view: View, name: str) -> Volume.Anonymous | None:
+    """Say whose anonymous volume this is while it has no data. Compose hands it to the next container by its name."""
+    if not ENGINE_GIVEN_NAME.fullmatch(name):
+        return None
+    for task in filter(is_standalone, view.tasks.values()):
+        for found in task.status.container.anonymous_volumes:
+            if found.name == name:
+                service = task.service_annotations.name
+                return Volume.Anonymous(service=service, slot=task.slot, target=found.target, task_id=task.id)
+    return None
 
 
 def anonymous_targets(tasks: Iterable[Task]) -> list[str]:

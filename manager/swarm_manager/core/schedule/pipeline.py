@@ -26,6 +26,7 @@ from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.other_slots import avoid_other_slots
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
+from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.schedule.ways_out import way_out
@@ -113,6 +114,8 @@ class _Placer:
             default = cluster.spec.default_strategy if cluster is not None else 0
             image = listed_name(local_name(first.spec.container))
             strategy = strategy_for(first.spec.placement.strategy, default, first.id, image)
+            if preferred := preferred_node(self._txn, first.spec):
+                strategy = with_soft_rules(strategy, [lambda info: info.id == preferred])
             rules = soft_rules(first, affinities)
             if previous := node_with_folders(self._txn, first):
                 rules.append(lambda info: info.id == previous)

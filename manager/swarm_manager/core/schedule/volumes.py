@@ -41,6 +41,7 @@ from swarm_manager.core.schedule.copies import (
     is_usable,
 )
 from swarm_manager.core.schedule.folders import folder_copies, held_folders, tied_folders
+from swarm_manager.core.schedule.inherited_mounts import origin_of_unrecorded
 from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -340,6 +341,8 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
         volume.spec.annotations.name = mount.source
         volume.spec.annotations.labels.update(mount.volume_labels)
         volume.meta.created_at.CopyFrom(txn.now)
+        if origin := origin_of_unrecorded(txn, mount.source):
+            volume.anonymous.CopyFrom(origin)  # so that it stays in its container's namespace
     is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
     replaced = [copy for copy in volume.data if len(volume.data) == 1 or user_of(task) in copy.users]

@@ -13,6 +13,7 @@ from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_o
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.inherited_mounts import slot_of
+from swarm_manager.core.schedule.projects import partner_node
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.snapshot import View
@@ -119,16 +120,20 @@ def _places(view: View, task: Task) -> _Places:
 
 
 def _uniting_move(view: View, task: Task, places: _Places) -> str:
-    """Return a move towards a node on which all data of the task can meet; empty unless they are apart."""
+    """Return the moves towards a node on which all data of the task can meet; empty unless they are apart."""
+    partner = partner_node(view, task.spec)
     sets = [node_ids for _, node_ids in places]
+    if partner:
+        sets.append(frozenset([partner]))
     if not sets or frozenset.intersection(*sets) or any(all(map(view.node_is_gone, node_ids)) for node_ids in sets):
         return ""
-    for target in sorted(frozenset.union(*sets)):
+    targets = [partner] if partner else sorted(frozenset.union(*sets))
+    for target in targets:
         if view.facts[target].refusal or not _meets_constraints(view, task, target):
             continue
         moves = [_move_to(view, task, name, node_ids, target) for name, node_ids in places if target not in node_ids]
         if all(moves):
-            return moves[0]
+            return "', then '".join(dict.fromkeys(moves))
     return ""
 
 

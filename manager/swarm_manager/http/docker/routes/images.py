@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator
 from http import HTTPStatus
 
+from swarm_api.builds_pb2 import NoteImageRequest
 from swarm_api.images.image_names import DOCKER_HUB, listed_name, pinned_name, registry_host
 from swarm_api.images_pb2 import ListImagesRequest, RemoveImagesRequest
 from swarm_api.registries_pb2 import CheckLoginRequest, ResolveImageRequest
@@ -13,9 +14,9 @@ from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, progress_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.errors import not_served
-from swarm_manager.http.docker.images import ANY_SERVICE, find_image, name_image, spread
+from swarm_manager.http.docker.images import find_image, name_image, spread
 from swarm_manager.http.docker.routing import Routes
-from swarm_manager.http.docker.rpcs import IMAGES, REGISTRIES
+from swarm_manager.http.docker.rpcs import BUILDS, IMAGES, REGISTRIES
 from swarm_manager.http.docker.service_logins import registry_auth
 from swarm_manager.http.docker.translate.fields import Fields, Json
 from swarm_manager.http.docker.translate.images import FILTERS, filtered, image_summaries, versioned
@@ -46,15 +47,19 @@ async def pull_image(call: Call) -> Response:
     name = listed_name(versioned(call.text("fromImage"), call.text("tag")))
 
     async def progress() -> AsyncGenerator[Json]:
-        request = ResolveImageRequest(service=ANY_SERVICE, image=name, pull=True, login=_login(registry_auth(call)))
-        digest = (await call.ask(REGISTRIES.ResolveImage, request)).digest
+        request = ResolveImageRequest(image=name, pull=True, login=_login(registry_auth(call)))
+        resolved = await call.ask(REGISTRIES.ResolveImage, request)
+        digest = resolved.digest
         image = await find_image(call, pinned_name(name, digest))
         platform = f"{image['Os']}/{image['Architecture']}"
         if not set(call.text("platform", platform).split("/")[:2]) <= set(platform.split("/")):
             raise RefusedError(f"The managers pull for {platform} only; use 'docker load' for another platform")
         yield {"status": f"Digest: {digest}"}
-        async for message in spread(call, pinned_name(name, digest) if "@" in name else name, image["Id"]):
-            yield message
+        for service in resolved.note_for:
+            await call.ask(BUILDS.NoteImage, NoteImageRequest(service=service, image=name, digest=digest))
+        if not resolved.note_for:
+            async for message in spread(call, pinned_name(name, digest) if "@" in name else name, image["Id"]):
+                yield message
         yield {"status": f"Status: Downloaded image for {name}"}
 
     return await progress_answer(call, progress())

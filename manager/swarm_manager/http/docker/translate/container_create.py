@@ -5,6 +5,7 @@ import re
 from collections.abc import Mapping
 
 from swarm_api.images.image_names import make_pin
+from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.syntax.placement import take_placement
@@ -44,6 +45,7 @@ def container_spec(body: Fields, image: Json, others: Mapping[str, ClusterContai
         container.image = image["Id"]
     elif "@" not in container.image:
         container.image_pin = make_pin(container.image, image["Id"])
+    task.standalone.has_image_volumes = bool(defaults.named_children("Volumes"))
     exposed = _keys(body, defaults, "ExposedPorts")
     try:
         warnings = add_mounts(body, container, others)
@@ -90,7 +92,9 @@ def _read_settings(body: Fields, task: TaskSpec) -> None:
 def _read_placement(task: TaskSpec, others: Mapping[str, ClusterContainer]) -> None:
     for position, entry in enumerate(task.container.env):
         if found := _AFFINITY_BY_ID.fullmatch(entry):
-            task.container.env[position] = f"affinity:container=={others[found[1]].name}"
+            task.container.env[position] = (
+                f"affinity:container=={name_of(others[found[1]].service) or others[found[1]].name}"
+            )
     take_placement(task)
 
 

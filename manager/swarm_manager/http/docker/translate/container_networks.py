@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_api.addresses import LOOPBACK
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Network, NetworkAttachment
 from swarm_api.spec.networks import is_network, sharing
 from swarm_api.specs_pb2 import TaskSpec
@@ -23,7 +24,8 @@ def add_networks(body: Fields, task: TaskSpec, others: Mapping[str, ClusterConta
     host, endpoints = body.child("HostConfig"), body.child("NetworkingConfig").named_children("EndpointsConfig")
     mode = "none" if body.flag("NetworkDisabled") else host.text("NetworkMode")
     if mode.startswith(SHARED_NETWORK):
-        task.networks.add(target=sharing(others[mode.removeprefix(SHARED_NETWORK)].name))
+        partner = others[mode.removeprefix(SHARED_NETWORK)]
+        task.networks.add(target=sharing(name_of(partner.service) or partner.name))
         return
     for name, endpoint in (endpoints or {mode: Fields({})}).items():
         if name not in _DEFAULT_MODES:
