@@ -337,6 +337,7 @@ class MountSources(_message.Message):
     PATHS_FIELD_NUMBER: _builtins.int
     SHARED_PATHS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    FOUND_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those that exist"""
@@ -349,16 +350,21 @@ class MountSources(_message.Message):
     def volumes(self) -> _containers.MessageMap[_builtins.str, _types_pb2.Mount]:
         """those that exist, each with its driver, options and labels"""
 
+    @_builtins.property
+    def found(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FoundData]:
+        """what is at each of `paths`; since 0.4"""
+
     def __init__(
         self,
         *,
         paths: _abc.Iterable[_builtins.str] | None = ...,
         shared_paths: _abc.Iterable[_builtins.str] | None = ...,
         volumes: _abc.Mapping[_builtins.str, _types_pb2.Mount] | None = ...,
+        found: _abc.Iterable[_types_pb2.FoundData] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "shared_paths", b"shared_paths", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["found", b"found", "paths", b"paths", "shared_paths", b"shared_paths", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

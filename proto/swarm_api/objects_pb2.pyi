@@ -2443,6 +2443,7 @@ class Volume(_message.Message):
         ID_FIELD_NUMBER: _builtins.int
         NODE_NAME_FIELD_NUMBER: _builtins.int
         PATH_KIND_FIELD_NUMBER: _builtins.int
+        ONLY_FOUND_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -2451,6 +2452,8 @@ class Volume(_message.Message):
         """when it was last seen: the record outlives its node"""
         path_kind: _types_pb2.PathKind.ValueType
         """of a folder, when it was last seen"""
+        only_found: _builtins.bool
+        """of a folder: its containers only read it, or write to a file server"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -2467,10 +2470,11 @@ class Volume(_message.Message):
             id: _builtins.str = ...,
             node_name: _builtins.str = ...,
             path_kind: _types_pb2.PathKind.ValueType = ...,
+            only_found: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2664,11 +2668,14 @@ class Volume(_message.Message):
     HAS_SLOT_GAPS_FIELD_NUMBER: _builtins.int
     DISPLACED_FIELD_NUMBER: _builtins.int
     STOPPED_FOR_FIELD_NUMBER: _builtins.int
+    OF_CONTAINERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
     has_slot_gaps: _builtins.bool
     """It was given to a slot above its service's number of replicas, so the lowest slots may not be those with data."""
+    of_containers: _builtins.bool
+    """A folder that standalone containers have bound. It also holds the users whose binds would not make it."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2720,10 +2727,11 @@ class Volume(_message.Message):
         has_slot_gaps: _builtins.bool = ...,
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        of_containers: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
