@@ -294,7 +294,9 @@ class Manager:
             "Backups": BackupsRpcs(self._store),
             "BackupRestores": BackupRestoresRpcs(self._store),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
-            "StandaloneContainers": StandaloneRpcs(self._store, [PinImages(self._store, self._tunnels)]),
+            "StandaloneContainers": StandaloneRpcs(
+                self._store, [PinImages(self._store, self._tunnels)], self._sessions
+            ),
             "Ca": CaRpcs(self._store),
             "Certificates": CertificateRpcs(self._store),
             "Oidc": OidcRpcs(self._store),

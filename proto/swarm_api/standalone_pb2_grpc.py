@@ -49,6 +49,11 @@ class StandaloneContainersStub:
                 request_serializer=swarm__api_dot_standalone__pb2.WaitContainerRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_standalone__pb2.ClusterContainer.FromString,
                 _registered_method=True)
+        self.WaitNetworks = channel.unary_unary(
+                '/swarm.v1.StandaloneContainers/WaitNetworks',
+                request_serializer=swarm__api_dot_standalone__pb2.WaitNetworksRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_standalone__pb2.WaitNetworksResponse.FromString,
+                _registered_method=True)
         self.CreateContainer = channel.unary_unary(
                 '/swarm.v1.StandaloneContainers/CreateContainer',
                 request_serializer=swarm__api_dot_standalone__pb2.CreateContainerRequest.SerializeToString,
@@ -90,6 +95,15 @@ class StandaloneContainersServicer:
     def WaitContainer(self, request, context):
         """Sends the container twice: when the wait has begun, and when the condition is met. It outlasts a change of the leader.
         FAILED_PRECONDITION: it cannot be met, such as when no node fits, or the engine refuses the container.
+        A container that removed itself at its exit is still found for up to a minute.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WaitNetworks(self, request, context):
+        """Returns when new networks have their subnets, and the names, addresses and published ports on the nodes of these networks reflect
+        all that was committed before the call. Nodes that are down, or five seconds behind, are not waited for.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -137,6 +151,11 @@ def add_StandaloneContainersServicer_to_server(servicer, server):
                     servicer.WaitContainer,
                     request_deserializer=swarm__api_dot_standalone__pb2.WaitContainerRequest.FromString,
                     response_serializer=swarm__api_dot_standalone__pb2.ClusterContainer.SerializeToString,
+            ),
+            'WaitNetworks': grpc.unary_unary_rpc_method_handler(
+                    servicer.WaitNetworks,
+                    request_deserializer=swarm__api_dot_standalone__pb2.WaitNetworksRequest.FromString,
+                    response_serializer=swarm__api_dot_standalone__pb2.WaitNetworksResponse.SerializeToString,
             ),
             'CreateContainer': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateContainer,
@@ -240,6 +259,33 @@ class StandaloneContainers:
             '/swarm.v1.StandaloneContainers/WaitContainer',
             swarm__api_dot_standalone__pb2.WaitContainerRequest.SerializeToString,
             swarm__api_dot_standalone__pb2.ClusterContainer.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WaitNetworks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.StandaloneContainers/WaitNetworks',
+            swarm__api_dot_standalone__pb2.WaitNetworksRequest.SerializeToString,
+            swarm__api_dot_standalone__pb2.WaitNetworksResponse.FromString,
             options,
             channel_credentials,
             insecure,

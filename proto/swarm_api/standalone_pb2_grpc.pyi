@@ -41,6 +41,11 @@ class StandaloneContainersStub:
     WaitContainer: _grpc.UnaryStreamMultiCallable[_standalone_pb2.WaitContainerRequest, _standalone_pb2.ClusterContainer]
     """Sends the container twice: when the wait has begun, and when the condition is met. It outlasts a change of the leader.
     FAILED_PRECONDITION: it cannot be met, such as when no node fits, or the engine refuses the container.
+    A container that removed itself at its exit is still found for up to a minute.
+    """
+    WaitNetworks: _grpc.UnaryUnaryMultiCallable[_standalone_pb2.WaitNetworksRequest, _standalone_pb2.WaitNetworksResponse]
+    """Returns when new networks have their subnets, and the names, addresses and published ports on the nodes of these networks reflect
+    all that was committed before the call. Nodes that are down, or five seconds behind, are not waited for.
     """
     CreateContainer: _grpc.UnaryUnaryMultiCallable[_standalone_pb2.CreateContainerRequest, _standalone_pb2.ContainerChange]
     """These answer when the request is committed. Wait for UNTIL_SETTLED to learn what the node made of it."""
@@ -57,6 +62,11 @@ class StandaloneContainersAsyncStub(StandaloneContainersStub):
     WaitContainer: _aio.UnaryStreamMultiCallable[_standalone_pb2.WaitContainerRequest, _standalone_pb2.ClusterContainer]  # type: ignore[assignment]
     """Sends the container twice: when the wait has begun, and when the condition is met. It outlasts a change of the leader.
     FAILED_PRECONDITION: it cannot be met, such as when no node fits, or the engine refuses the container.
+    A container that removed itself at its exit is still found for up to a minute.
+    """
+    WaitNetworks: _aio.UnaryUnaryMultiCallable[_standalone_pb2.WaitNetworksRequest, _standalone_pb2.WaitNetworksResponse]  # type: ignore[assignment]
+    """Returns when new networks have their subnets, and the names, addresses and published ports on the nodes of these networks reflect
+    all that was committed before the call. Nodes that are down, or five seconds behind, are not waited for.
     """
     CreateContainer: _aio.UnaryUnaryMultiCallable[_standalone_pb2.CreateContainerRequest, _standalone_pb2.ContainerChange]  # type: ignore[assignment]
     """These answer when the request is committed. Wait for UNTIL_SETTLED to learn what the node made of it."""
@@ -88,6 +98,17 @@ class StandaloneContainersServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_standalone_pb2.ClusterContainer], _abc.AsyncIterator[_standalone_pb2.ClusterContainer]]:
         """Sends the container twice: when the wait has begun, and when the condition is met. It outlasts a change of the leader.
         FAILED_PRECONDITION: it cannot be met, such as when no node fits, or the engine refuses the container.
+        A container that removed itself at its exit is still found for up to a minute.
+        """
+
+    @_abc_1.abstractmethod
+    def WaitNetworks(
+        self,
+        request: _standalone_pb2.WaitNetworksRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_standalone_pb2.WaitNetworksResponse, _abc.Awaitable[_standalone_pb2.WaitNetworksResponse]]:
+        """Returns when new networks have their subnets, and the names, addresses and published ports on the nodes of these networks reflect
+        all that was committed before the call. Nodes that are down, or five seconds behind, are not waited for.
         """
 
     @_abc_1.abstractmethod

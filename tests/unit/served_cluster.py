@@ -285,6 +285,9 @@ class ServedCluster:
     def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
         return self.core.ring.follow(after, idle_s)
 
+    def recent(self, within_s: float) -> Sequence[Batch]:
+        return self.core.ring.since(0)
+
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
         return self.core.ring.object_at(kind, object_id, version)
 

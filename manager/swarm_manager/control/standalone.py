@@ -21,9 +21,9 @@ from swarm_api.types_pb2 import EndpointSpec, RestartPolicy
 
 from swarm_manager.control.container_reads import ContainerReadRpcs, find_container
 from swarm_manager.control.image_notes import record_images
+from swarm_manager.control.network_waits import NetworkWaitRpcs
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.port_checks import refuse_taken_ports
-from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.service_checks import refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.writes import write
@@ -41,7 +41,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 _Request = SetContainerRunRequest | UpdateContainerRequest | RemoveContainerRequest
 
 
-class StandaloneRpcs(ContainerReadRpcs, PreparingServicer):
+class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
     """Every RPC of standalone.proto."""
 
     async def CreateContainer(self, request: CreateContainerRequest) -> ContainerChange:

@@ -231,6 +231,8 @@ class Sessions:
         """The node's assignments were compared with the latest state; its next message carries the changes, if any."""
         if has_changes:
             session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._steady_s())))
+        else:
+            session.progress.set()
         session.unsent_since = inf
 
     async def wait_applied(self, node_ids: Iterable[str], max_lag_s: Callable[[str], float]) -> None:

@@ -12,6 +12,7 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from swarm_api.kinds import Stored
 
@@ -74,6 +75,10 @@ class EventRing:
                 if (event.kind, event.id) == (kind, object_id):
                     return event.new
         return None
+
+    def since(self, at_ns: int) -> list[Batch]:
+        """Return the remembered commits from that time on, the newest first."""
+        return list(takewhile(lambda batch: batch.at_ns >= at_ns, reversed(self._batches)))
 
     def _wake_all(self) -> None:
         self._wake.set()

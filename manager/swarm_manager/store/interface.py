@@ -87,6 +87,9 @@ class Store(Protocol):
     def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
         """The commits after index `after`, as they are applied; see `EventRing.follow`."""
 
+    def recent(self, within_s: float) -> Sequence[Batch]:
+        """Return the commits of the last seconds that are still remembered, the newest first."""
+
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
         """The object as it was at that version of it; None when that is too long ago."""
 

@@ -27,7 +27,7 @@ from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.state import codec, diff, machine
 from swarm_manager.core.state.machine import Committed, Conflict, Outcome
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.times import ns, seconds_ns
 from swarm_manager.errors import (
     BadRequestError,
     JournalFullError,
@@ -213,6 +213,10 @@ class ReplicatedStore:
     def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
         """The commits after index `after`, as they are applied."""
         return self._machine.ring.follow(after, idle_s)
+
+    def recent(self, within_s: float) -> Sequence[Batch]:
+        """Return the latest commits; see `interface.Store`."""
+        return self._machine.ring.since(ns(self.clock.read().now) - seconds_ns(within_s))
 
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
         """The object as it was at that version of it; None when that is too long ago."""

@@ -95,6 +95,9 @@ class MemoryStore:
     def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
         return self.ring.follow(after, idle_s)
 
+    def recent(self, within_s: float) -> Sequence[Batch]:
+        return self.ring.since(0)
+
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
         return self.ring.object_at(kind, object_id, version)
 

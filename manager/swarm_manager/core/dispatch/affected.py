@@ -70,6 +70,11 @@ def nodes_awaited_by_starts(view: View, node_id: str) -> set[str]:
     return {node_id}.union(*(_members(view, one.id) for one in networks if one is not None and not one.spec.ingress))
 
 
+def nodes_in(view: View, network_ids: Iterable[str]) -> set[str]:
+    """Return the nodes that take part in any of these networks."""
+    return {node_id for network_id in set(network_ids) for node_id in _members(view, network_id) if node_id}
+
+
 def _about_node(view: View, node_id: str) -> object:
     """Return what a node's own assignments take from its record."""
     return is_routing(view, node_id), machine_hostname(view.nodes.get(node_id, Node()))
