@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.apt import Apt
-from testbed.engine_versions import fetch_compose
+from testbed.engine_versions import fetch_compose, fetch_plugin
 from testbed.errors import RequirementMissing
 from testbed.host import Host
 from testbed.images.catalogue import cache_folder, locked
@@ -44,6 +45,7 @@ class Docker:
     program: Path = DEBIAN_DOCKER
     options: tuple[str | Path, ...] = ()
     socket: str = CLUSTER_SOCKET
+    has_buildx: bool = True  # as Docker's packages install it
 
     def __call__(self, *words: str | Path, stdin: str = "") -> str:
         """Run a command that must succeed, and return its output."""
@@ -53,7 +55,22 @@ class Docker:
         return self.host.run(self.argv(*words), stdin="", check=False)
 
     def argv(self, *words: str | Path) -> list[str | Path]:
-        return ["env", f"DOCKER_HOST=unix://{self.socket}", "DOCKER_BUILDKIT=0", self.program, *self.options, *words]
+        settings = f"DOCKER_HOST=unix://{self.socket}", f"DOCKER_CONFIG={self._config_folder()}"
+        return ["env", *settings, self.program, *self.options, *words]
+
+    def _config_folder(self) -> Path:
+        if not self.has_buildx:
+            return self.host.folder / "client-without-buildx"
+        plugin = self.host.folder / "client/cli-plugins/docker-buildx"
+        if not plugin.exists():
+            plugin.parent.mkdir(parents=True, exist_ok=True)
+            with contextlib.suppress(FileExistsError):  # another thread was faster
+                plugin.symlink_to(buildx())
+        return plugin.parents[1]
+
+
+def buildx() -> Path:
+    return fetch_plugin("docker-buildx")
 
 
 def newest_docker() -> Path:

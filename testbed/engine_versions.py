@@ -58,7 +58,12 @@ def major_version(version: str) -> str:
 
 def fetch_compose() -> Path:
     """Have the newest docker compose that Debian offers in the cache, and return the program."""
-    program = _folder() / "docker-compose"
+    return fetch_plugin("docker-compose")
+
+
+def fetch_plugin(package_name: str) -> Path:
+    """Have Debian's newest package of a plugin of the docker CLI in the cache, and return the program."""
+    program = _folder() / package_name
     with locked(_folder()):
         if not program.exists():
             with tempfile.TemporaryDirectory(dir=_folder(), prefix="archives-") as name:

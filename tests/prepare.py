@@ -12,6 +12,7 @@ STEPS: dict[str, Callable[[], object]] = {
     **{f"Docker {version}": partial(engine_versions.fetch, version, any_package=True) for version in OTHERS},
     "a root of Debian": partial(roots.layers, "bookworm", roots.ENGINE_AND_DEPENDENCIES),
     "docker compose": partial(clients.compose, 2),
+    "docker buildx": clients.buildx,
     "docker-py's tests": clients.docker_py,
     "the Debian package": artifacts.deb,
 }

@@ -25,13 +25,27 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/buildkit.proto\x12\x0eswarm.buildkit\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdc\x01\n\x06Status\x12/\n\x08vertexes\x18\x01 \x03(\x0b\x32\x1d.swarm.buildkit.Status.Vertex\x12(\n\x04logs\x18\x03 \x03(\x0b\x32\x1a.swarm.buildkit.Status.Log\x1a\x63\n\x06Vertex\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06\x63\x61\x63hed\x18\x04 \x01(\x08\x12+\n\x07started\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x1a\x12\n\x03Log\x12\x0b\n\x03msg\x18\x04 \x01(\x0c\"\x18\n\x08Question\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x14\n\x04\x44\x61ta\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"/\n\x0b\x43redentials\x12\x10\n\x08username\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\"\x19\n\x06Health\x12\x0f\n\x07serving\x18\x01 \x01(\x08\"\xbe\x02\n\nFilePacket\x12-\n\x04type\x18\x01 \x01(\x0e\x32\x1f.swarm.buildkit.FilePacket.Type\x12-\n\x04stat\x18\x02 \x01(\x0b\x32\x1f.swarm.buildkit.FilePacket.Stat\x12\x0c\n\x04\x66ile\x18\x03 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x1a`\n\x04Stat\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x13\n\x0bmodified_ns\x18\x06 \x01(\x03\x12\x13\n\x0blink_target\x18\x07 \x01(\x0c\"T\n\x04Type\x12\r\n\tTYPE_STAT\x10\x00\x12\x10\n\x0cTYPE_REQUEST\x10\x01\x12\r\n\tTYPE_DATA\x10\x02\x12\x0c\n\x08TYPE_END\x10\x03\x12\x0e\n\nTYPE_ERROR\x10\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/buildkit.proto\x12\x0eswarm.buildkit\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdc\x01\n\x06Status\x12/\n\x08vertexes\x18\x01 \x03(\x0b\x32\x1d.swarm.buildkit.Status.Vertex\x12(\n\x04logs\x18\x03 \x03(\x0b\x32\x1a.swarm.buildkit.Status.Log\x1a\x63\n\x06Vertex\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06\x63\x61\x63hed\x18\x04 \x01(\x08\x12+\n\x07started\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x1a\x12\n\x03Log\x12\x0b\n\x03msg\x18\x04 \x01(\x0c\"\x18\n\x08Question\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x14\n\x04\x44\x61ta\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"/\n\x0b\x43redentials\x12\x10\n\x08username\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\"\x19\n\x06Health\x12\x0f\n\x07serving\x18\x01 \x01(\x08\"\xbe\x02\n\nFilePacket\x12-\n\x04type\x18\x01 \x01(\x0e\x32\x1f.swarm.buildkit.FilePacket.Type\x12-\n\x04stat\x18\x02 \x01(\x0b\x32\x1f.swarm.buildkit.FilePacket.Stat\x12\x0c\n\x04\x66ile\x18\x03 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x1a`\n\x04Stat\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x13\n\x0bmodified_ns\x18\x06 \x01(\x03\x12\x13\n\x0blink_target\x18\x07 \x01(\x0c\"T\n\x04Type\x12\r\n\tTYPE_STAT\x10\x00\x12\x10\n\x0cTYPE_REQUEST\x10\x01\x12\r\n\tTYPE_DATA\x10\x02\x12\x0c\n\x08TYPE_END\x10\x03\x12\x0e\n\nTYPE_ERROR\x10\x04\"\xe1\x03\n\x05Solve\x12\x17\n\x0flegacy_exporter\x18\x03 \x01(\t\x12\x46\n\x11legacy_attributes\x18\x04 \x03(\x0b\x32+.swarm.buildkit.Solve.LegacyAttributesEntry\x12\x10\n\x08\x66rontend\x18\x06 \x01(\t\x12.\n\ndefinition\x18\x02 \x01(\x0b\x32\x1a.swarm.buildkit.Definition\x12\x13\n\x0bis_internal\x18\x0b \x01(\x08\x12\x31\n\texporters\x18\r \x03(\x0b\x32\x1e.swarm.buildkit.Solve.Exporter\x12\"\n\x1a\x61sks_session_for_exporters\x18\x0e \x01(\x08\x1a\x8f\x01\n\x08\x45xporter\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x42\n\nattributes\x18\x02 \x03(\x0b\x32..swarm.buildkit.Solve.Exporter.AttributesEntry\x1a\x31\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x37\n\x15LegacyAttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"n\n\x06Solved\x12\x34\n\x07results\x18\x01 \x03(\x0b\x32#.swarm.buildkit.Solved.ResultsEntry\x1a.\n\x0cResultsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbe\x02\n\nDefinition\x12\x12\n\noperations\x18\x01 \x03(\x0c\x12:\n\x08metadata\x18\x02 \x03(\x0b\x32(.swarm.buildkit.Definition.MetadataEntry\x1a\x89\x01\n\x08Metadata\x12I\n\x0b\x64\x65scription\x18\x02 \x03(\x0b\x32\x34.swarm.buildkit.Definition.Metadata.DescriptionEntry\x1a\x32\n\x10\x44\x65scriptionEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1aT\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x32\n\x05value\x18\x02 \x01(\x0b\x32#.swarm.buildkit.Definition.Metadata:\x02\x38\x01\"\x98\x02\n\tOperation\x12/\n\x06inputs\x18\x01 \x03(\x0b\x32\x1f.swarm.buildkit.Operation.Input\x12\x30\n\x06source\x18\x03 \x01(\x0b\x32 .swarm.buildkit.Operation.Source\x1a\x17\n\x05Input\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x1a\x8e\x01\n\x06Source\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x44\n\nattributes\x18\x02 \x03(\x0b\x32\x30.swarm.buildkit.Operation.Source.AttributesEntry\x1a\x31\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xef\x01\n\x0cGatewaySolve\x12.\n\ndefinition\x18\x01 \x01(\x0b\x32\x1a.swarm.buildkit.Definition\x12\x10\n\x08\x66rontend\x18\x02 \x01(\t\x12:\n\x07options\x18\x03 \x03(\x0b\x32).swarm.buildkit.GatewaySolve.OptionsEntry\x12\x16\n\x0ereturns_result\x18\x05 \x01(\x08\x12\x19\n\x11returns_reference\x18\x06 \x01(\x08\x1a.\n\x0cOptionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa4\x01\n\rGatewayResult\x12\x34\n\x06result\x18\x03 \x01(\x0b\x32$.swarm.buildkit.GatewayResult.Result\x1a\x17\n\tReference\x12\n\n\x02id\x18\x01 \x01(\t\x1a\x44\n\x06Result\x12:\n\treference\x18\x03 \x01(\x0b\x32\'.swarm.buildkit.GatewayResult.Reference\"s\n\x08ReadFile\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12-\n\x05range\x18\x03 \x01(\x0b\x32\x1e.swarm.buildkit.ReadFile.Range\x1a\x17\n\x05Range\x12\x0e\n\x06length\x18\x02 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.buildkit_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_SOLVE_EXPORTER_ATTRIBUTESENTRY']._loaded_options = None
+  _globals['_SOLVE_EXPORTER_ATTRIBUTESENTRY']._serialized_options = b'8\001'
+  _globals['_SOLVE_LEGACYATTRIBUTESENTRY']._loaded_options = None
+  _globals['_SOLVE_LEGACYATTRIBUTESENTRY']._serialized_options = b'8\001'
+  _globals['_SOLVED_RESULTSENTRY']._loaded_options = None
+  _globals['_SOLVED_RESULTSENTRY']._serialized_options = b'8\001'
+  _globals['_DEFINITION_METADATA_DESCRIPTIONENTRY']._loaded_options = None
+  _globals['_DEFINITION_METADATA_DESCRIPTIONENTRY']._serialized_options = b'8\001'
+  _globals['_DEFINITION_METADATAENTRY']._loaded_options = None
+  _globals['_DEFINITION_METADATAENTRY']._serialized_options = b'8\001'
+  _globals['_OPERATION_SOURCE_ATTRIBUTESENTRY']._loaded_options = None
+  _globals['_OPERATION_SOURCE_ATTRIBUTESENTRY']._serialized_options = b'8\001'
+  _globals['_GATEWAYSOLVE_OPTIONSENTRY']._loaded_options = None
+  _globals['_GATEWAYSOLVE_OPTIONSENTRY']._serialized_options = b'8\001'
   _globals['_STATUS']._serialized_start=78
   _globals['_STATUS']._serialized_end=298
   _globals['_STATUS_VERTEX']._serialized_start=179
@@ -52,4 +66,46 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FILEPACKET_STAT']._serialized_end=657
   _globals['_FILEPACKET_TYPE']._serialized_start=659
   _globals['_FILEPACKET_TYPE']._serialized_end=743
+  _globals['_SOLVE']._serialized_start=746
+  _globals['_SOLVE']._serialized_end=1227
+  _globals['_SOLVE_EXPORTER']._serialized_start=1027
+  _globals['_SOLVE_EXPORTER']._serialized_end=1170
+  _globals['_SOLVE_EXPORTER_ATTRIBUTESENTRY']._serialized_start=1121
+  _globals['_SOLVE_EXPORTER_ATTRIBUTESENTRY']._serialized_end=1170
+  _globals['_SOLVE_LEGACYATTRIBUTESENTRY']._serialized_start=1172
+  _globals['_SOLVE_LEGACYATTRIBUTESENTRY']._serialized_end=1227
+  _globals['_SOLVED']._serialized_start=1229
+  _globals['_SOLVED']._serialized_end=1339
+  _globals['_SOLVED_RESULTSENTRY']._serialized_start=1293
+  _globals['_SOLVED_RESULTSENTRY']._serialized_end=1339
+  _globals['_DEFINITION']._serialized_start=1342
+  _globals['_DEFINITION']._serialized_end=1660
+  _globals['_DEFINITION_METADATA']._serialized_start=1437
+  _globals['_DEFINITION_METADATA']._serialized_end=1574
+  _globals['_DEFINITION_METADATA_DESCRIPTIONENTRY']._serialized_start=1524
+  _globals['_DEFINITION_METADATA_DESCRIPTIONENTRY']._serialized_end=1574
+  _globals['_DEFINITION_METADATAENTRY']._serialized_start=1576
+  _globals['_DEFINITION_METADATAENTRY']._serialized_end=1660
+  _globals['_OPERATION']._serialized_start=1663
+  _globals['_OPERATION']._serialized_end=1943
+  _globals['_OPERATION_INPUT']._serialized_start=1775
+  _globals['_OPERATION_INPUT']._serialized_end=1798
+  _globals['_OPERATION_SOURCE']._serialized_start=1801
+  _globals['_OPERATION_SOURCE']._serialized_end=1943
+  _globals['_OPERATION_SOURCE_ATTRIBUTESENTRY']._serialized_start=1121
+  _globals['_OPERATION_SOURCE_ATTRIBUTESENTRY']._serialized_end=1170
+  _globals['_GATEWAYSOLVE']._serialized_start=1946
+  _globals['_GATEWAYSOLVE']._serialized_end=2185
+  _globals['_GATEWAYSOLVE_OPTIONSENTRY']._serialized_start=2139
+  _globals['_GATEWAYSOLVE_OPTIONSENTRY']._serialized_end=2185
+  _globals['_GATEWAYRESULT']._serialized_start=2188
+  _globals['_GATEWAYRESULT']._serialized_end=2352
+  _globals['_GATEWAYRESULT_REFERENCE']._serialized_start=2259
+  _globals['_GATEWAYRESULT_REFERENCE']._serialized_end=2282
+  _globals['_GATEWAYRESULT_RESULT']._serialized_start=2284
+  _globals['_GATEWAYRESULT_RESULT']._serialized_end=2352
+  _globals['_READFILE']._serialized_start=2354
+  _globals['_READFILE']._serialized_end=2469
+  _globals['_READFILE_RANGE']._serialized_start=2446
+  _globals['_READFILE_RANGE']._serialized_end=2469
 # @@protoc_insertion_point(module_scope)

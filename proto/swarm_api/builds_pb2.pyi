@@ -304,6 +304,176 @@ class BuildImageResponse(_message.Message):
 Global___BuildImageResponse: _TypeAlias = BuildImageResponse  # noqa: Y015
 
 @_typing.final
+class BuildKitCall(_message.Message):
+    """The start of a call to BuildKit."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Header(_message.Message):
+        """An entry of gRPC's metadata."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        """in lower case"""
+        value: _builtins.str
+        """ASCII"""
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    CLIENT_ID_FIELD_NUMBER: _builtins.int
+    BUILD_FIELD_NUMBER: _builtins.int
+    NEEDS_SLOT_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name decides the policy; it need not exist"""
+    method: _builtins.str
+    """such as /moby.buildkit.v1.Control/Solve"""
+    client_id: _builtins.str
+    """calls with the same one count as one build in the node's limits"""
+    needs_slot: _builtins.bool
+    """set by the manager for a call that waits until the node runs few enough builds"""
+    @_builtins.property
+    def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___BuildKitCall.Header]:
+        """a name may be repeated"""
+
+    @_builtins.property
+    def build(self) -> Global___BuildStart:
+        """set by the manager for a build; without an image, the result is not for the engine"""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        method: _builtins.str = ...,
+        headers: _abc.Iterable[Global___BuildKitCall.Header] | None = ...,
+        client_id: _builtins.str = ...,
+        build: Global___BuildStart | None = ...,
+        needs_slot: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["build", b"build"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build", b"build", "client_id", b"client_id", "headers", b"headers", "method", b"method", "needs_slot", b"needs_slot", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BuildKitCall: _TypeAlias = BuildKitCall  # noqa: Y015
+
+@_typing.final
+class CallBuildKitRequest(_message.Message):
+    """A part of a call to BuildKit."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    message: _builtins.bytes
+    """a request of the method"""
+    @_builtins.property
+    def start(self) -> Global___BuildKitCall:
+        """the first request"""
+
+    def __init__(
+        self,
+        *,
+        start: Global___BuildKitCall | None = ...,
+        message: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "part", b"part", "start", b"start"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "part", b"part", "start", b"start"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["start", "message"]  # noqa: Y015
+    _WhichOneofArgType_part: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_part) -> _WhichOneofReturnType_part | None: ...
+
+Global___CallBuildKitRequest: _TypeAlias = CallBuildKitRequest  # noqa: Y015
+
+@_typing.final
+class CallBuildKitResponse(_message.Message):
+    """A part of BuildKit's answer."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    TAGS_FIELD_NUMBER: _builtins.int
+    message: _builtins.bytes
+    """an answer of the method"""
+    digest: _builtins.str
+    """with the answer of a build: the image's id"""
+    @_builtins.property
+    def failure(self) -> Global___BuildKitFailure:
+        """the last answer of a call that failed"""
+
+    @_builtins.property
+    def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """its names on the builder, for SpreadImage"""
+
+    def __init__(
+        self,
+        *,
+        message: _builtins.bytes = ...,
+        failure: Global___BuildKitFailure | None = ...,
+        digest: _builtins.str = ...,
+        tags: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "message", b"message", "part", b"part"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "failure", b"failure", "message", b"message", "part", b"part", "tags", b"tags"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["message", "failure"]  # noqa: Y015
+    _WhichOneofArgType_part: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_part) -> _WhichOneofReturnType_part | None: ...
+
+Global___CallBuildKitResponse: _TypeAlias = CallBuildKitResponse  # noqa: Y015
+
+@_typing.final
+class BuildKitFailure(_message.Message):
+    """The status with which BuildKit ended a call."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
+    code: _builtins.int
+    """gRPC's"""
+    text: _builtins.str
+    """for people"""
+    details: _builtins.bytes
+    """a google.rpc.Status"""
+    def __init__(
+        self,
+        *,
+        code: _builtins.int = ...,
+        text: _builtins.str = ...,
+        details: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "details", b"details", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BuildKitFailure: _TypeAlias = BuildKitFailure  # noqa: Y015
+
+@_typing.final
 class NoteImageRequest(_message.Message):
     """The result of a build or a pull."""
 

@@ -39,6 +39,11 @@ class BuildsStub:
                 request_serializer=swarm__api_dot_builds__pb2.BuildImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_builds__pb2.BuildImageResponse.FromString,
                 _registered_method=True)
+        self.CallBuildKit = channel.stream_stream(
+                '/swarm.v1.Builds/CallBuildKit',
+                request_serializer=swarm__api_dot_builds__pb2.CallBuildKitRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_builds__pb2.CallBuildKitResponse.FromString,
+                _registered_method=True)
         self.NoteImage = channel.unary_unary(
                 '/swarm.v1.Builds/NoteImage',
                 request_serializer=swarm__api_dot_builds__pb2.NoteImageRequest.SerializeToString,
@@ -57,6 +62,14 @@ class BuildsServicer:
     def BuildImage(self, request_iterator, context):
         """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
         FAILED_PRECONDITION: it failed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CallBuildKit(self, request_iterator, context):
+        """Passes one gRPC call to the BuildKit of a builder. All calls that a user has open at a manager reach the same node. The caller must
+        also be allowed to update all nodes, and to make the service privileged.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -83,6 +96,11 @@ def add_BuildsServicer_to_server(servicer, server):
                     servicer.BuildImage,
                     request_deserializer=swarm__api_dot_builds__pb2.BuildImageRequest.FromString,
                     response_serializer=swarm__api_dot_builds__pb2.BuildImageResponse.SerializeToString,
+            ),
+            'CallBuildKit': grpc.stream_stream_rpc_method_handler(
+                    servicer.CallBuildKit,
+                    request_deserializer=swarm__api_dot_builds__pb2.CallBuildKitRequest.FromString,
+                    response_serializer=swarm__api_dot_builds__pb2.CallBuildKitResponse.SerializeToString,
             ),
             'NoteImage': grpc.unary_unary_rpc_method_handler(
                     servicer.NoteImage,
@@ -122,6 +140,33 @@ class Builds:
             '/swarm.v1.Builds/BuildImage',
             swarm__api_dot_builds__pb2.BuildImageRequest.SerializeToString,
             swarm__api_dot_builds__pb2.BuildImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CallBuildKit(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarm.v1.Builds/CallBuildKit',
+            swarm__api_dot_builds__pb2.CallBuildKitRequest.SerializeToString,
+            swarm__api_dot_builds__pb2.CallBuildKitResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -35,6 +35,10 @@ class BuildsStub:
     """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
     FAILED_PRECONDITION: it failed.
     """
+    CallBuildKit: _grpc.StreamStreamMultiCallable[_builds_pb2.CallBuildKitRequest, _builds_pb2.CallBuildKitResponse]
+    """Passes one gRPC call to the BuildKit of a builder. All calls that a user has open at a manager reach the same node. The caller must
+    also be allowed to update all nodes, and to make the service privileged.
+    """
     NoteImage: _grpc.UnaryUnaryMultiCallable[_builds_pb2.NoteImageRequest, _builds_pb2.NoteImageResponse]
     """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image."""
     LocateBuild: _grpc.UnaryUnaryMultiCallable[_builds_pb2.LocateBuildRequest, _builds_pb2.LocateBuildResponse]
@@ -46,6 +50,10 @@ class BuildsAsyncStub(BuildsStub):
     BuildImage: _aio.StreamStreamMultiCallable[_builds_pb2.BuildImageRequest, _builds_pb2.BuildImageResponse]  # type: ignore[assignment]
     """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
     FAILED_PRECONDITION: it failed.
+    """
+    CallBuildKit: _aio.StreamStreamMultiCallable[_builds_pb2.CallBuildKitRequest, _builds_pb2.CallBuildKitResponse]  # type: ignore[assignment]
+    """Passes one gRPC call to the BuildKit of a builder. All calls that a user has open at a manager reach the same node. The caller must
+    also be allowed to update all nodes, and to make the service privileged.
     """
     NoteImage: _aio.UnaryUnaryMultiCallable[_builds_pb2.NoteImageRequest, _builds_pb2.NoteImageResponse]  # type: ignore[assignment]
     """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image."""
@@ -61,6 +69,16 @@ class BuildsServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_builds_pb2.BuildImageResponse], _abc.AsyncIterator[_builds_pb2.BuildImageResponse]]:
         """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
         FAILED_PRECONDITION: it failed.
+        """
+
+    @_abc_1.abstractmethod
+    def CallBuildKit(
+        self,
+        request_iterator: _MaybeAsyncIterator[_builds_pb2.CallBuildKitRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_builds_pb2.CallBuildKitResponse], _abc.AsyncIterator[_builds_pb2.CallBuildKitResponse]]:
+        """Passes one gRPC call to the BuildKit of a builder. All calls that a user has open at a manager reach the same node. The caller must
+        also be allowed to update all nodes, and to make the service privileged.
         """
 
     @_abc_1.abstractmethod

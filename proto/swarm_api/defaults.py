@@ -64,6 +64,7 @@ MAX_PROBLEMS = 16  # of its networks, that a worker reports
 MAX_PROBLEM_LENGTH = 1024  # characters of one
 ADDED_DOCKERFILE = ".swarm.Dockerfile"  # where a context's archive has a Dockerfile that is not one of its files
 BUILD_TIMEOUT_S = 3600
+MAX_BUILDS_OF_NAMESPACE = 2  # at a time on a node, so that its users cannot take all slots
 BUILD_CACHE_BYTES = 10 * 2**30  # that a node keeps after a build
 BUILD_DISK_RESERVE_BYTES = 512 * 2**20  # a build is stopped when less is free: the node's tasks need the disk, too
 MAX_SECRET_SIZE_BYTES = 500 * 1024  # Docker's

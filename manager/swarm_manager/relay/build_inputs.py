@@ -18,6 +18,8 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
 
+MAX_BASE_IMAGES = 100
+
 
 async def inputs_of(nodes: NodeCalls, start: BuildStart, builder: Node) -> str:
     """The digest of the context, the options, the platform and the base images; empty if one is unknown.
@@ -32,13 +34,13 @@ async def inputs_of(nodes: NodeCalls, start: BuildStart, builder: Node) -> str:
     recipe.options.platform = start.options.platform or builder.description.platform.architecture
     for base in sorted(start.base_images):
         if not digest_in(base):
-            if not (version := await _version_of(nodes, start, builder, base)):
+            if not (version := await version_of(nodes, start, builder, base)):
                 return ""
             recipe.base_images.append(f"{base}@{version}")
     return digest_of(recipe.SerializeToString(deterministic=True))
 
 
-async def _version_of(nodes: NodeCalls, start: BuildStart, builder: Node, base: str) -> str:
+async def version_of(nodes: NodeCalls, start: BuildStart, builder: Node, base: str) -> str:
     """What BuildKit would take for a base: the builder's image, else the registry's. Empty if that is unknown."""
     claims = await sources.survey(nodes, [builder.id], listed_name(base))
     if not claims or claims[builder.id]:
@@ -77,10 +79,17 @@ async def bring_bases(view: View, nodes: NodeCalls, start: BuildStart, builder: 
         found = sources.judge(view, name, claims, ())
         if found.trust != FindImageResponse.TRUST_FULL:
             continue  # the build says what it lacks
-        holders = sources.holders_of(claims, found.id)
-        try:
-            async with asyncio.timeout(FETCH_TIMEOUT_S):
-                await sources.bring(view, nodes, holders, ImageOnNode(node_id=builder.id, name=name, id=found.id))
-        except sources.NODE_ERRORS as error:
-            why = str(error) or "it took too long"
-            raise RefusedError(f"Node {node_name(builder)} could not fetch the base image {name}: {why}") from error
+        await bring_base(view, nodes, builder, name, found.id, claims)
+
+
+async def bring_base(
+    view: View, nodes: NodeCalls, builder: Node, name: str, image_id: str, claims: sources.Claims
+) -> None:
+    """Have the builder fetch an image from the nodes that claim it, and name it."""
+    holders = sources.holders_of(claims, image_id)
+    try:
+        async with asyncio.timeout(FETCH_TIMEOUT_S):
+            await sources.bring(view, nodes, holders, ImageOnNode(node_id=builder.id, name=name, id=image_id))
+    except sources.NODE_ERRORS as error:
+        why = str(error) or "it took too long"
+        raise RefusedError(f"Node {node_name(builder)} could not fetch the base image {name}: {why}") from error

@@ -6,16 +6,25 @@ given only for callers who may put images on the node, and never those that stan
 
 The caller names the registries and may choose the node, which then sees their logins.  So a login goes only to a node
 that is trusted with it: by the caller, if that may use the secret; else by the cluster, as a manager or by its label.
+
+A client that calls BuildKit itself can read other builds' records and caches, and describe steps that no Dockerfile
+has.  So that is only for callers whom the policy would let run anything on the node.
 """
 
 import hashlib
-from collections.abc import AsyncIterator, Iterator
-from contextlib import aclosing
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from contextlib import AsyncExitStack, aclosing, contextmanager, suppress
 
+import grpc
+from swarm_api.buildkit_pb2 import GatewaySolve, Solve
 from swarm_api.builds_pb2 import (
     BuildImageRequest,
     BuildImageResponse,
+    BuildKitCall,
     BuildStart,
+    CallBuildKitRequest,
+    CallBuildKitResponse,
     LocateBuildRequest,
     LocateBuildResponse,
     NoteImageRequest,
@@ -29,6 +38,7 @@ from swarm_api.namespaces import namespace_of
 from swarm_api.naming import BUILDER_LABEL, node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
+from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform, Remedy
 
 from swarm_manager.control.image_notes import leave_note, note_of
@@ -41,16 +51,25 @@ from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
-from swarm_manager.relay.build_inputs import bring_bases, earlier_result, inputs_of
+from swarm_manager.relay import buildkit_calls as buildkit
+from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of
+from swarm_manager.relay.buildkit_bases import supply_bases
 from swarm_manager.relay.image_sources import is_manager, search
 from swarm_manager.relay.registries import require_image_for, working_nodes
 from swarm_manager.relay.use_audit import Record, UseAudit
+from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.open_streams import open_stream
+from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
-_MAX_BASE_IMAGES = 100
+_UNTAGGED = "untagged"  # a build needs a name
+_CLASSIC = "set DOCKER_BUILDKIT=0, or use 'swarm-cli build'"
+
+
+class _BuildFailedError(Exception):
+    """Tells the audit log of a failure that the client gets in BuildKit's own form."""
 
 
 class BuildRpcs:
@@ -60,6 +79,8 @@ class BuildRpcs:
         self._store = store
         self._nodes = nodes
         self._audit = UseAudit(store, record)
+        self._builders: dict[str, str] = {}  # by the id of a caller with open calls to BuildKit
+        self._open_calls: Counter[str] = Counter()
 
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[bytes]:
         """Build an image on a node, for as long as the caller may."""
@@ -82,6 +103,85 @@ class BuildRpcs:
                 yield BuildImageResponse(output=note).SerializeToString()
             async for answer in answers:
                 yield answer
+
+    async def CallBuildKit(self, requests: AsyncIterator[CallBuildKitRequest]) -> AsyncIterator[CallBuildKitResponse]:
+        """Pass a call to a node's BuildKit, for as long as the caller may."""
+        start = buildkit.checked_start((await anext(requests, CallBuildKitRequest())).start)
+        view = await self._store.catch_up()
+        require_buildkit(view, start.service)
+        open_stream().checks.append(lambda: require_buildkit(self._store.snapshot, start.service))
+        async with AsyncExitStack() as stack:
+            node = stack.enter_context(self._callers_builder(view, start.service))
+            if start.method == buildkit.SOLVE:
+                yield await self._solve(view, node, start, await buildkit.read_request(requests, Solve))
+                return
+            if start.method == buildkit.GATEWAY_SOLVE:
+                solve = await buildkit.read_request(requests, GatewaySolve)
+                await supply_bases(view, self._nodes, node, start, solve)
+                requests = buildkit.only_request(solve)
+                start.needs_slot = True  # the work begins here, and clients give earlier calls only seconds
+            elif start.method == buildkit.PRUNE:
+                await stack.enter_async_context(self._audit.recorded(node, verb="prune build cache of"))
+            async for answer in await stack.enter_async_context(aclosing(self._relay(node, start, requests))):
+                yield answer
+
+    @contextmanager
+    def _callers_builder(self, view: View, service: str) -> Iterator[Node]:
+        """Keep to one node while the caller has calls open: a better one may come up in the middle of a build."""
+        who = caller().id
+        node = view.nodes.get(self._builders.get(who, ""))
+        if node is None or not has_engine(node):
+            node = _builder(view, BuildStart(service=service))
+        self._builders[who] = node.id
+        self._open_calls[who] += 1
+        try:
+            yield node
+        finally:
+            self._open_calls[who] -= 1
+            if not self._open_calls[who]:
+                del self._open_calls[who], self._builders[who]
+
+    async def _solve(self, view: View, node: Node, start: BuildKitCall, solve: Solve) -> CallBuildKitResponse:
+        """Admit and audit a client's build, and return its one answer."""
+        names = buildkit.image_names(solve)
+        build = BuildStart(service=start.service, image=names[0] if names else _UNTAGGED, node=node.id)
+        build.options.tags.extend(names)
+        admit(view, build)
+        tags = list(dict.fromkeys(map(listed_name, names)))
+        start.build.options.tags[:] = tags
+        start.build.image = listed_name(build.image) if buildkit.image_exporters(solve) else ""
+        start.needs_slot = bool(solve.frontend or solve.definition.operations)
+        solve.asks_session_for_exporters = False  # their names would not be checked
+        recorded = self._audit.recorded(node, verb="build image on", program=",".join(tags), hides_error=True)
+        if solve.is_internal and not start.build.image:  # before each build, clients ask what BuildKit can do
+            recorded = self._audit.recorded_sparingly(node, verb="use builder on")
+        answer = CallBuildKitResponse()
+        with suppress(_BuildFailedError):
+            async with recorded, aclosing(self._relay(node, start, buildkit.only_request(solve))) as answers:
+                answer = await anext(answers, answer)
+                if answer.HasField("failure"):
+                    raise _BuildFailedError("failed")
+        if answer.digest:
+            answer.tags[:] = tags
+        return answer
+
+    async def _relay(
+        self, node: Node, start: BuildKitCall, requests: AsyncIterator[CallBuildKitRequest]
+    ) -> AsyncGenerator[CallBuildKitResponse, None]:
+        sent = serialized(CallBuildKitRequest(start=start), requests)
+        try:
+            async with aclosing(self._nodes.call(node.id, "CallBuildKit", sent, open_stream().over)) as answers:
+                async for raw in answers:
+                    answer = CallBuildKitResponse.FromString(raw)
+                    answer.ClearField("tags")  # a node must not choose what other nodes call its image
+                    yield answer
+        except StatusError as error:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            raise RefusedError(
+                f"Node {node_name(node)} runs a release that does not serve BuildKit's clients",
+                Remedy(action="Upgrade the node.", cli=f"upgrade it, {_CLASSIC}"),
+            ) from error
 
     async def NoteImage(self, request: NoteImageRequest) -> NoteImageResponse:
         """Leave a digest for the next deploy of a service."""
@@ -108,8 +208,8 @@ class BuildRpcs:
 def admit(view: View, start: BuildStart) -> Node:
     """The node for the caller's build, which gets its tags and logins here; a ManagerError when it is refused."""
     _require_build(view, start)
-    if len(start.base_images) > _MAX_BASE_IMAGES:
-        raise BadRequestError(f"A build can read at most {_MAX_BASE_IMAGES} images; split the Dockerfile.")
+    if len(start.base_images) > MAX_BASE_IMAGES:
+        raise BadRequestError(f"A build can read at most {MAX_BASE_IMAGES} images; split the Dockerfile.")
     node = _builder(view, start)
     if start.options.tags:
         require(view, ["update"], "node", permission_name(node))
@@ -131,6 +231,24 @@ def admit(view: View, start: BuildStart) -> Node:
         if login is not None and not (is_trusted or grants(view).may("use", "secret", permission_name(login))):
             registry.username = registry.password = ""
     return node
+
+
+def require_buildkit(view: View, service: str) -> None:
+    """Raise a ManagerError unless the caller may call BuildKit itself."""
+    if not all(map(may_change(view), view.nodes.values())):
+        raise DeniedError(
+            "builds by Docker's clients name an image on all nodes, which needs the permission 'update node'",
+            Remedy(
+                action="Build the image as that of a service, or have an admin build it.",
+                cli="build and deploy with 'swarm-cli up --build', or have an admin build the image",
+            ),
+        )
+    _require_build(view, BuildStart(service=service, image=_UNTAGGED))
+    if not may_be_privileged(view, service):
+        raise DeniedError(
+            "the cluster's policy cannot be enforced on a client that calls BuildKit itself",
+            Remedy(action="Use the classic builder's protocol, or have an admin build it.", cli=_CLASSIC),
+        )
 
 
 def _withheld_logins(view: View, start: BuildStart) -> Iterator[str]:

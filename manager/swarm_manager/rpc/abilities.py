@@ -15,6 +15,7 @@ _DEPLOY = "create,update service"
 #: What servicers require beyond the permission that admits a call. One of the verbs of each is enough.
 ALSO_NEEDED = {
     "BuildImage": (_DEPLOY,),
+    "CallBuildKit": (_DEPLOY, "update node"),
     "DeployStack": (_DEPLOY,),
     "ListServicePorts": ("get service",),
     "LocateBuild": (_DEPLOY,),

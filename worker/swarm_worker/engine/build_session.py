@@ -51,12 +51,13 @@ async def build_session(
         from_server, to_server = await asyncio.open_unix_connection(socket)
         stack.callback(to_server.close)
         for reader, writer in ((from_engine, to_server), (from_server, to_engine)):
-            stack.callback(asyncio.create_task(_copy(reader, writer)).cancel)
+            stack.callback(asyncio.create_task(copy_stream(reader, writer)).cancel)
         yield session_id
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(ConnectionError):  # the build reports the loss of its session
+async def copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copy bytes until either side ends, then close the writer."""
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):  # gRPC reports the loss
         while data := await reader.read(_MAX_MESSAGE_BYTES):
             writer.write(data)
             await writer.drain()

@@ -3,17 +3,33 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarm_api.buildkit_pb2 import Status
-from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
-from swarm_api.defaults import ADDED_DOCKERFILE, BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
+from swarm_api.buildkit_pb2 import Solved, Status
+from swarm_api.builds_pb2 import (
+    AgentRequest,
+    BuildImageRequest,
+    BuildImageResponse,
+    BuildKitCall,
+    BuildStart,
+    CallBuildKitRequest,
+    CallBuildKitResponse,
+)
+from swarm_api.defaults import (
+    ADDED_DOCKERFILE,
+    BUILD_CACHE_BYTES,
+    BUILD_DISK_RESERVE_BYTES,
+    BUILD_TIMEOUT_S,
+    MAX_BUILDS_OF_NAMESPACE,
+)
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 from swarm_api.node_paths import NodePaths
 
 from swarm_worker.engine.build_files import received_files
 from swarm_worker.engine.build_session import build_session
+from swarm_worker.engine.buildkit import call_buildkit
 from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.folders import Storage
 from swarm_worker.engine.http import EngineHttp
@@ -21,11 +37,20 @@ from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
 MAX_BUILDS = 4
-MAX_BUILDS_OF_NAMESPACE = 2  # so that its users cannot take them all
 _POLL_INTERVAL_S = 0.2
 _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
 _PRUNE_ATTEMPTS = 30
 _PRUNE_INTERVAL_S = 1.0
+_BUILT_DIGEST = "containerimage.digest"  # the engine's id of the image
+
+
+@dataclass
+class _Client:
+    """A client of BuildKit. All its builds share a slot, because they may wait for each other."""
+
+    open_calls: int = 0
+    has_slot: bool = False
+    at_end: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
 
 class BuildRpcs(ContainerRpcs):
@@ -40,6 +65,61 @@ class BuildRpcs(ContainerRpcs):
             async with contextlib.aclosing(self._build(start, requests)) as answers:
                 async for answer in answers:
                     yield answer
+
+    async def CallBuildKit(self, requests: AsyncIterator[CallBuildKitRequest]) -> AsyncIterator[CallBuildKitResponse]:
+        """Pass a client's call to BuildKit. A build has the same limits as in BuildImage."""
+        start = (await anext(requests)).start
+        messages = (request.message async for request in requests)
+        call = call_buildkit(self._engine, self._paths.run_dir, start, messages)
+        async with self._counted(start), contextlib.aclosing(call) as answers:
+            if start.HasField("build"):
+                yield await self._result(start.build, answers)
+                return
+            async for answer in answers:
+                yield answer
+
+    @contextlib.asynccontextmanager
+    async def _counted(self, start: BuildKitCall) -> AsyncIterator[None]:
+        """Wait for a slot if the call needs one. The client keeps it until its last call ends."""
+        client = self._clients.setdefault(start.client_id, _Client())
+        client.open_calls += 1
+        try:
+            while start.needs_slot and not client.has_slot:
+                try:
+                    client.at_end.enter_context(self._build_slot(start.service))
+                    client.has_slot = True
+                except RefusedError:  # waiting takes no memory here: the files are still with the client
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+            yield
+        finally:
+            client.open_calls -= 1
+            if not client.open_calls:
+                self._clients.pop(start.client_id).at_end.close()
+
+    @cached_property
+    def _clients(self) -> dict[str, _Client]:
+        return {}
+
+    async def _result(self, start: BuildStart, answers: AsyncIterator[CallBuildKitResponse]) -> CallBuildKitResponse:
+        """Wait for a client's build within the limits, and take over its image."""
+        storage = await system.storage(self._engine)
+        try:
+            async with asyncio.TaskGroup() as group:
+                guard = group.create_task(_guard(storage, BUILD_TIMEOUT_S))
+                answer = await anext(answers)
+                guard.cancel()
+        except ExceptionGroup as failed:
+            if isinstance(error := failed.exceptions[0], RefusedError):
+                raise RefusedError(f"The image could not be built: {error}") from None
+            raise error from None
+        finally:
+            self._background.start(self._trim_cache(storage))
+        solved = Solved.FromString(answer.message)
+        if start.image and (engine_id := solved.results.get(_BUILT_DIGEST)):
+            for tag in start.options.tags:
+                await asyncio.to_thread(self._images.store.manage, tag)
+            answer.digest = await self._name(engine_id, start)
+        return answer
 
     @contextlib.contextmanager
     def _build_slot(self, service: str) -> Iterator[None]:

@@ -25,8 +25,6 @@ UNSERVED = {
     "GET /system/df": "use 'swarm-cli system df'",
     "POST /build/prune": _ON_NODE,
     "POST /build/cancel": "close the build's connection",
-    "POST /session": "set DOCKER_BUILDKIT=0, or use 'swarm-cli build'",
-    "POST /grpc": "set DOCKER_BUILDKIT=0, or use 'swarm-cli build'",
     "PUT /volumes/{name}": "use 'swarm-cli volume'",
     "GET /plugins": _PLUGINS,
     "GET /plugins/{name:.+}": _PLUGINS,

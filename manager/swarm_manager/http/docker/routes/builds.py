@@ -1,9 +1,11 @@
 """`docker build`: clients speak the classic builder's protocol, and a node builds with BuildKit."""
 
+import asyncio
 import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from swarm_api.builds_pb2 import BuildImageRequest, BuildOptions, BuildStart
+from swarm_api.defaults import MAX_BUILDS_OF_NAMESPACE
 from swarm_api.images.image_names import DOCKER_HUB, listed_name
 from swarm_api.images.listing import SHORT_ID
 
@@ -27,6 +29,13 @@ _WITHOUT_EFFECT = (
 _UNSET = ("", "0", "null", "[]", "false", "default")
 
 
+class _Turns(asyncio.Semaphore):
+    """Compose sends all its builds at once. Those that the builder would refuse wait here, with their bodies unread."""
+
+    def __init__(self) -> None:
+        super().__init__(MAX_BUILDS_OF_NAMESPACE)
+
+
 @routes.post(
     "/build",
     differs="A node builds with BuildKit, and all nodes get a tagged image. The client's logins are not used: pull "
@@ -35,7 +44,7 @@ _UNSET = ("", "0", "null", "[]", "false", "default")
 async def build_image(call: Call) -> Response:
     """Build an image from the context in the body."""
     if call.text("version", "1") != "1":
-        raise not_served("BuildKit's sessions", "set DOCKER_BUILDKIT=0, or use 'swarm-cli build'")
+        raise not_served("BuildKit without buildx", "use 'docker buildx build', or set DOCKER_BUILDKIT=0")
     tags = [listed_name(tag) for tag in call.texts("t") if tag]
     start = _build_start(call, tags[0] if tags else _UNTAGGED)
     ignored = [name for name in _WITHOUT_EFFECT if call.text(name).lower() not in _UNSET]
@@ -49,7 +58,7 @@ async def build_image(call: Call) -> Response:
 
     async def progress() -> AsyncGenerator[Json]:
         image_id, is_quiet = "", call.flag("q")
-        async with call.stream(BUILDS.BuildImage, requests()) as answers:
+        async with call.shared(_Turns), call.stream(BUILDS.BuildImage, requests()) as answers:
             async for answer in answers:
                 image_id = answer.digest or image_id
                 if answer.output and not is_quiet:
