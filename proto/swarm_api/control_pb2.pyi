@@ -150,18 +150,22 @@ class RemoveRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    PRUNE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     request_id: _builtins.str
+    prune: _builtins.bool
+    """of a network: also refuse if a rollback needs it"""
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        prune: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "request_id", b"request_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "prune", b"prune", "request_id", b"request_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2386,6 +2390,7 @@ class DeleteVolumesRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    PRUNE_FIELD_NUMBER: _builtins.int
     DEFER_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
@@ -2394,6 +2399,8 @@ class DeleteVolumesRequest(_message.Message):
     """a repeated request with the same id is done once"""
     node: _builtins.str
     """only what this node, which may be removed, has under these names; the volumes stay"""
+    prune: _builtins.bool
+    """also refuse folders, volumes with options, and what a stopped service or a rollback needs"""
     defer: _builtins.bool
     """nodes that are down delete their copies when they return; the names are free before"""
     dry_run: _builtins.bool
@@ -2409,12 +2416,13 @@ class DeleteVolumesRequest(_message.Message):
         force: _builtins.bool = ...,
         request_id: _builtins.str = ...,
         node: _builtins.str = ...,
+        prune: _builtins.bool = ...,
         defer: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["defer", b"defer", "dry_run", b"dry_run", "force", b"force", "node", b"node", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["defer", b"defer", "dry_run", b"dry_run", "force", b"force", "node", b"node", "prune", b"prune", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,12 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 NEW_FEATURES: dict[str, str] = {
     "UpdateBackupTargetRequest.check": "Checking a backup target",
     "UpdateBackupTargetRequest.repair": "Checking a backup target",
+    "DeleteVolumesRequest.prune": "Pruning through Docker's API",
+    "RemoveImagesRequest.among": "Pruning through Docker's API",
+    "PruneBuildCacheRequest": "Pruning through Docker's API",
+    "InspectImageRequest.history": "The history of an image",
+    "DownloadImageRequest": "Saving an image",
+    "ImportImageRequest": "Importing an image",
     "AcceptBackupRequest": "Accepting a doubtful backup",
     "BackupPolicy.database": "Naming a database in x-backup",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",

@@ -254,16 +254,20 @@ class InspectImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """or its id, or 12 digits of that"""
+    history: _builtins.bool
+    """answer with Docker's GET /images/NAME/history instead"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        history: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["history", b"history", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -501,11 +505,38 @@ class RemoveImagesRequest(_message.Message):
     PRUNE_ALL: RemoveImagesRequest.Prune.ValueType  # 2
     """also those that people built or loaded there"""
 
+    @_typing.final
+    class Among(_message.Message):
+        """Narrows a prune. An image that is needed on one node then stays on all."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        IDS_FIELD_NUMBER: _builtins.int
+        ONLY_UNTAGGED_FIELD_NUMBER: _builtins.int
+        only_untagged: _builtins.bool
+        """keep those that have a name on some node, or that a build or pull has noted for the next deploy"""
+        @_builtins.property
+        def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """only these images"""
+
+        def __init__(
+            self,
+            *,
+            ids: _abc.Iterable[_builtins.str] | None = ...,
+            only_untagged: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "only_untagged", b"only_untagged"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAMES_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     PRUNE_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    AMONG_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """also if a rollback or a stopped container needs it"""
     prune: Global___RemoveImagesRequest.Prune.ValueType
@@ -520,6 +551,10 @@ class RemoveImagesRequest(_message.Message):
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceImage]:
         """the images of services that have been removed, and their notes"""
 
+    @_builtins.property
+    def among(self) -> Global___RemoveImagesRequest.Among:
+        """unset: all images"""
+
     def __init__(
         self,
         *,
@@ -528,10 +563,11 @@ class RemoveImagesRequest(_message.Message):
         prune: Global___RemoveImagesRequest.Prune.ValueType = ...,
         services: _abc.Iterable[Global___ServiceImage] | None = ...,
         dry_run: _builtins.bool = ...,
+        among: Global___RemoveImagesRequest.Among | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["among", b"among"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "force", b"force", "names", b"names", "prune", b"prune", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["among", b"among", "dry_run", b"dry_run", "force", b"force", "names", b"names", "prune", b"prune", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -702,3 +738,332 @@ class FindImageResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FindImageResponse: _TypeAlias = FindImageResponse  # noqa: Y015
+
+@_typing.final
+class DownloadImageRequest(_message.Message):
+    """Names an image to read."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SKIPPED_LAYERS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """as in InspectImageRequest"""
+    @_builtins.property
+    def skipped_layers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the digests of those that the caller has"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        skipped_layers: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "skipped_layers", b"skipped_layers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DownloadImageRequest: _TypeAlias = DownloadImageRequest  # noqa: Y015
+
+@_typing.final
+class DownloadImageResponse(_message.Message):
+    """A part of an image."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MANIFEST_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    data: _builtins.bytes
+    """of one layer"""
+    @_builtins.property
+    def manifest(self) -> Global___ImageManifest:
+        """alone in the first answer"""
+
+    def __init__(
+        self,
+        *,
+        manifest: Global___ImageManifest | None = ...,
+        data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "manifest", b"manifest"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DownloadImageResponse: _TypeAlias = DownloadImageResponse  # noqa: Y015
+
+@_typing.final
+class ImportImageRequest(_message.Message):
+    """The first request describes the image, and the others have the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGES_FIELD_NUMBER: _builtins.int
+    COMMENT_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    IS_LAST_FIELD_NUMBER: _builtins.int
+    comment: _builtins.str
+    """for the image's history"""
+    platform: _builtins.str
+    """empty: the node's"""
+    data: _builtins.bytes
+    """a part of the archive"""
+    is_last: _builtins.bool
+    """without it, no image is made"""
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """instructions of a Dockerfile, such as CMD"""
+
+    def __init__(
+        self,
+        *,
+        changes: _abc.Iterable[_builtins.str] | None = ...,
+        comment: _builtins.str = ...,
+        platform: _builtins.str = ...,
+        data: _builtins.bytes = ...,
+        is_last: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "comment", b"comment", "data", b"data", "is_last", b"is_last", "platform", b"platform"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImportImageRequest: _TypeAlias = ImportImageRequest  # noqa: Y015
+
+@_typing.final
+class MeasureStorageRequest(_message.Message):
+    """Says what to measure."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGES_FIELD_NUMBER: _builtins.int
+    BUILD_CACHE_FIELD_NUMBER: _builtins.int
+    TASK_IDS_FIELD_NUMBER: _builtins.int
+    images: _builtins.bool
+    """for a caller who may see the node and all services"""
+    build_cache: _builtins.bool
+    """for a caller who may update the node"""
+    @_builtins.property
+    def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """their containers"""
+
+    def __init__(
+        self,
+        *,
+        images: _builtins.bool = ...,
+        build_cache: _builtins.bool = ...,
+        task_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_cache", b"build_cache", "images", b"images", "task_ids", b"task_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MeasureStorageRequest: _TypeAlias = MeasureStorageRequest  # noqa: Y015
+
+@_typing.final
+class NodeStorage(_message.Message):
+    """What takes room in the engine of a node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Container(_message.Message):
+        """The files of a container, without its mounts."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        WRITTEN_BYTES_FIELD_NUMBER: _builtins.int
+        TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+        written_bytes: _builtins.int
+        """its own"""
+        total_bytes: _builtins.int
+        """with those of its image"""
+        def __init__(
+            self,
+            *,
+            written_bytes: _builtins.int = ...,
+            total_bytes: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["total_bytes", b"total_bytes", "written_bytes", b"written_bytes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class CacheRecord(_message.Message):
+        """An entry of BuildKit's cache."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ID_FIELD_NUMBER: _builtins.int
+        TYPE_FIELD_NUMBER: _builtins.int
+        DESCRIPTION_FIELD_NUMBER: _builtins.int
+        SIZE_BYTES_FIELD_NUMBER: _builtins.int
+        IS_IN_USE_FIELD_NUMBER: _builtins.int
+        IS_SHARED_FIELD_NUMBER: _builtins.int
+        USE_COUNT_FIELD_NUMBER: _builtins.int
+        CREATED_AT_FIELD_NUMBER: _builtins.int
+        USED_AT_FIELD_NUMBER: _builtins.int
+        id: _builtins.str
+        """BuildKit's"""
+        type: _builtins.str
+        """such as regular or source.local"""
+        description: _builtins.str
+        """the step that made it"""
+        size_bytes: _builtins.int
+        """on the disk"""
+        is_in_use: _builtins.bool
+        """by a build"""
+        is_shared: _builtins.bool
+        """with an image"""
+        use_count: _builtins.int
+        """by builds"""
+        @_builtins.property
+        def created_at(self) -> _timestamp_pb2.Timestamp:
+            """by the node's clock"""
+
+        @_builtins.property
+        def used_at(self) -> _timestamp_pb2.Timestamp:
+            """the last time"""
+
+        def __init__(
+            self,
+            *,
+            id: _builtins.str = ...,
+            type: _builtins.str = ...,
+            description: _builtins.str = ...,
+            size_bytes: _builtins.int = ...,
+            is_in_use: _builtins.bool = ...,
+            is_shared: _builtins.bool = ...,
+            use_count: _builtins.int = ...,
+            created_at: _timestamp_pb2.Timestamp | None = ...,
+            used_at: _timestamp_pb2.Timestamp | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "used_at", b"used_at"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "description", b"description", "id", b"id", "is_in_use", b"is_in_use", "is_shared", b"is_shared", "size_bytes", b"size_bytes", "type", b"type", "use_count", b"use_count", "used_at", b"used_at"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class SharedBytesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ContainersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___NodeStorage.Container: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___NodeStorage.Container | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    LAYERS_BYTES_FIELD_NUMBER: _builtins.int
+    SHARED_BYTES_FIELD_NUMBER: _builtins.int
+    CONTAINERS_FIELD_NUMBER: _builtins.int
+    BUILD_CACHE_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """the node"""
+    problem: _builtins.str
+    """why it did not answer, one sentence"""
+    layers_bytes: _builtins.int
+    """of all images, each layer once"""
+    @_builtins.property
+    def shared_bytes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """what each image shares with others, by its engine id"""
+
+    @_builtins.property
+    def containers(self) -> _containers.MessageMap[_builtins.str, Global___NodeStorage.Container]:
+        """by the ids of their tasks"""
+
+    @_builtins.property
+    def build_cache(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeStorage.CacheRecord]:
+        """those made while a build of the cluster ran"""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        layers_bytes: _builtins.int = ...,
+        shared_bytes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        containers: _abc.Mapping[_builtins.str, Global___NodeStorage.Container] | None = ...,
+        build_cache: _abc.Iterable[Global___NodeStorage.CacheRecord] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_cache", b"build_cache", "containers", b"containers", "layers_bytes", b"layers_bytes", "node_id", b"node_id", "problem", b"problem", "shared_bytes", b"shared_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeStorage: _TypeAlias = NodeStorage  # noqa: Y015
+
+@_typing.final
+class PruneBuildCacheRequest(_message.Message):
+    """Names records that MeasureStorage has listed. Those in use stay."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORD_IDS_FIELD_NUMBER: _builtins.int
+    ALL_FIELD_NUMBER: _builtins.int
+    KEPT_BYTES_FIELD_NUMBER: _builtins.int
+    all: _builtins.bool
+    """also those that images share, and BuildKit's internal ones"""
+    kept_bytes: _builtins.int
+    """a node stops when its cache is this small"""
+    @_builtins.property
+    def record_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of any nodes"""
+
+    def __init__(
+        self,
+        *,
+        record_ids: _abc.Iterable[_builtins.str] | None = ...,
+        all: _builtins.bool = ...,
+        kept_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "kept_bytes", b"kept_bytes", "record_ids", b"record_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PruneBuildCacheRequest: _TypeAlias = PruneBuildCacheRequest  # noqa: Y015

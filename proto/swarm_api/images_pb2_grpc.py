@@ -69,6 +69,26 @@ class ImagesStub:
                 request_serializer=swarm__api_dot_images__pb2.RemoveImagesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.ImageRemoval.FromString,
                 _registered_method=True)
+        self.DownloadImage = channel.unary_stream(
+                '/swarm.v1.Images/DownloadImage',
+                request_serializer=swarm__api_dot_images__pb2.DownloadImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.DownloadImageResponse.FromString,
+                _registered_method=True)
+        self.ImportImage = channel.stream_unary(
+                '/swarm.v1.Images/ImportImage',
+                request_serializer=swarm__api_dot_images__pb2.ImportImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
+                _registered_method=True)
+        self.MeasureStorage = channel.unary_stream(
+                '/swarm.v1.Images/MeasureStorage',
+                request_serializer=swarm__api_dot_images__pb2.MeasureStorageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.NodeStorage.FromString,
+                _registered_method=True)
+        self.PruneBuildCache = channel.unary_stream(
+                '/swarm.v1.Images/PruneBuildCache',
+                request_serializer=swarm__api_dot_images__pb2.PruneBuildCacheRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.NodeStorage.FromString,
+                _registered_method=True)
         self.FindImage = channel.unary_stream(
                 '/swarm.v1.Images/FindImage',
                 request_serializer=swarm__api_dot_images__pb2.FindImageRequest.SerializeToString,
@@ -135,6 +155,34 @@ class ImagesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DownloadImage(self, request, context):
+        """An image from a node that has it: its manifest, then each of its layers once, in the order of the config. It is whole only if the call succeeds.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ImportImage(self, request_iterator, context):
+        """Makes an image without a name of a tar archive of files, on the node that UploadImage would choose.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MeasureStorage(self, request, context):
+        """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PruneBuildCache(self, request, context):
+        """Deletes records of the build cache. The answer of each node has those that it deleted.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FindImage(self, request, context):
         """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
         so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -187,6 +235,26 @@ def add_ImagesServicer_to_server(servicer, server):
                     servicer.RemoveImages,
                     request_deserializer=swarm__api_dot_images__pb2.RemoveImagesRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.ImageRemoval.SerializeToString,
+            ),
+            'DownloadImage': grpc.unary_stream_rpc_method_handler(
+                    servicer.DownloadImage,
+                    request_deserializer=swarm__api_dot_images__pb2.DownloadImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.DownloadImageResponse.SerializeToString,
+            ),
+            'ImportImage': grpc.stream_unary_rpc_method_handler(
+                    servicer.ImportImage,
+                    request_deserializer=swarm__api_dot_images__pb2.ImportImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
+            ),
+            'MeasureStorage': grpc.unary_stream_rpc_method_handler(
+                    servicer.MeasureStorage,
+                    request_deserializer=swarm__api_dot_images__pb2.MeasureStorageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.NodeStorage.SerializeToString,
+            ),
+            'PruneBuildCache': grpc.unary_stream_rpc_method_handler(
+                    servicer.PruneBuildCache,
+                    request_deserializer=swarm__api_dot_images__pb2.PruneBuildCacheRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.NodeStorage.SerializeToString,
             ),
             'FindImage': grpc.unary_stream_rpc_method_handler(
                     servicer.FindImage,
@@ -388,6 +456,114 @@ class Images:
             '/swarm.v1.Images/RemoveImages',
             swarm__api_dot_images__pb2.RemoveImagesRequest.SerializeToString,
             swarm__api_dot_images__pb2.ImageRemoval.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DownloadImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/DownloadImage',
+            swarm__api_dot_images__pb2.DownloadImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.DownloadImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ImportImage(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/swarm.v1.Images/ImportImage',
+            swarm__api_dot_images__pb2.ImportImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.ImageOnNode.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MeasureStorage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/MeasureStorage',
+            swarm__api_dot_images__pb2.MeasureStorageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.NodeStorage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PruneBuildCache(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/PruneBuildCache',
+            swarm__api_dot_images__pb2.PruneBuildCacheRequest.SerializeToString,
+            swarm__api_dot_images__pb2.NodeStorage.FromString,
             options,
             channel_credentials,
             insecure,

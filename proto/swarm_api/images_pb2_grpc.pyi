@@ -52,6 +52,14 @@ class ImagesStub:
     """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
     leader, call it again.
     """
+    DownloadImage: _grpc.UnaryStreamMultiCallable[_images_pb2.DownloadImageRequest, _images_pb2.DownloadImageResponse]
+    """An image from a node that has it: its manifest, then each of its layers once, in the order of the config. It is whole only if the call succeeds."""
+    ImportImage: _grpc.StreamUnaryMultiCallable[_images_pb2.ImportImageRequest, _images_pb2.ImageOnNode]
+    """Makes an image without a name of a tar archive of files, on the node that UploadImage would choose."""
+    MeasureStorage: _grpc.UnaryStreamMultiCallable[_images_pb2.MeasureStorageRequest, _images_pb2.NodeStorage]
+    """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out."""
+    PruneBuildCache: _grpc.UnaryStreamMultiCallable[_images_pb2.PruneBuildCacheRequest, _images_pb2.NodeStorage]
+    """Deletes records of the build cache. The answer of each node has those that it deleted."""
     FindImage: _grpc.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -80,6 +88,14 @@ class ImagesAsyncStub(ImagesStub):
     """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
     leader, call it again.
     """
+    DownloadImage: _aio.UnaryStreamMultiCallable[_images_pb2.DownloadImageRequest, _images_pb2.DownloadImageResponse]  # type: ignore[assignment]
+    """An image from a node that has it: its manifest, then each of its layers once, in the order of the config. It is whole only if the call succeeds."""
+    ImportImage: _aio.StreamUnaryMultiCallable[_images_pb2.ImportImageRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
+    """Makes an image without a name of a tar archive of files, on the node that UploadImage would choose."""
+    MeasureStorage: _aio.UnaryStreamMultiCallable[_images_pb2.MeasureStorageRequest, _images_pb2.NodeStorage]  # type: ignore[assignment]
+    """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out."""
+    PruneBuildCache: _aio.UnaryStreamMultiCallable[_images_pb2.PruneBuildCacheRequest, _images_pb2.NodeStorage]  # type: ignore[assignment]
+    """Deletes records of the build cache. The answer of each node has those that it deleted."""
     FindImage: _aio.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]  # type: ignore[assignment]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -147,6 +163,38 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
         leader, call it again.
         """
+
+    @_abc_1.abstractmethod
+    def DownloadImage(
+        self,
+        request: _images_pb2.DownloadImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.DownloadImageResponse], _abc.AsyncIterator[_images_pb2.DownloadImageResponse]]:
+        """An image from a node that has it: its manifest, then each of its layers once, in the order of the config. It is whole only if the call succeeds."""
+
+    @_abc_1.abstractmethod
+    def ImportImage(
+        self,
+        request_iterator: _MaybeAsyncIterator[_images_pb2.ImportImageRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
+        """Makes an image without a name of a tar archive of files, on the node that UploadImage would choose."""
+
+    @_abc_1.abstractmethod
+    def MeasureStorage(
+        self,
+        request: _images_pb2.MeasureStorageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.NodeStorage], _abc.AsyncIterator[_images_pb2.NodeStorage]]:
+        """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out."""
+
+    @_abc_1.abstractmethod
+    def PruneBuildCache(
+        self,
+        request: _images_pb2.PruneBuildCacheRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.NodeStorage], _abc.AsyncIterator[_images_pb2.NodeStorage]]:
+        """Deletes records of the build cache. The answer of each node has those that it deleted."""
 
     @_abc_1.abstractmethod
     def FindImage(

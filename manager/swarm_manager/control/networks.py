@@ -23,6 +23,7 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, NetworkSpec
 from swarm_api.tunnel_addresses import tunnel_subnet
 
 from swarm_manager.control.permitted import described, find, may_be_privileged, sees
+from swarm_manager.control.pruning import refuse_needed_network
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
@@ -59,7 +60,7 @@ class NetworkRpcs(ResourceServicer):
 
     async def RemoveNetwork(self, request: RemoveRequest) -> RemoveResponse:
         """Remove a network that no service uses; it is deleted when the last address in it is free."""
-        return await self._remove(NETWORK, request, _remove_unused)
+        return await self._remove(NETWORK, request, _prune if request.prune else _remove_unused)
 
 
 def _endpoint(view: View, network: Network, task: Task, may_see: Callable[[Node], bool]) -> NetworkEndpoint:
@@ -165,6 +166,11 @@ def _overlap_error(view: View, spec: NetworkSpec, wanted: str, taken: str, owner
     elif is_macvlan(spec):  # its subnet is not a matter of choice
         remedy = "a subnet has one network: use that one (in a compose file, with 'external: true'), or remove it"
     return RefusedError(f"Subnet {wanted} of network {spec.annotations.name} overlaps {taken}{whose}; {remedy}.")
+
+
+def _prune(snapshot: Snapshot, changes: ChangeSetBuilder, network: Network) -> None:
+    refuse_needed_network(snapshot, network)
+    _remove_unused(snapshot, changes, network)
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, network: Network) -> None:

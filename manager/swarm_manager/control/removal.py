@@ -16,6 +16,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_manager.control.permitted import described, find, require, visible
+from swarm_manager.control.pruning import refuse_needed_volume
 from swarm_manager.control.references import members_of, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
@@ -50,6 +51,8 @@ class RemovalRpcs(ServicerBase):
             volumes = {volume.id: volume for volume in (find(view, VOLUME, text) for text in request.volumes)}
             response = DeleteVolumesResponse(volume_ids=[volume.id for volume in volumes.values()])
             for volume in volumes.values():
+                if request.prune:
+                    refuse_needed_volume(view, volume)
                 if request.node:
                     response.warnings.extend(delete_copy(view, changes, volume, request.node, force=request.force))
                 else:

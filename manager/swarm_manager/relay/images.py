@@ -19,15 +19,20 @@ from swarm_api.images.image_names import (
 )
 from swarm_api.images.listing import ID_PREFIX, short_name, shown_names
 from swarm_api.images_pb2 import (
+    DownloadImageRequest,
     FindImageRequest,
     FindImageResponse,
     ImageNames,
     ImageOnNode,
     ImageProgress,
     ImageRemoval,
+    ImportImageRequest,
     InspectImageRequest,
     ListImagesRequest,
+    MeasureStorageRequest,
     NodeImages,
+    NodeStorage,
+    PruneBuildCacheRequest,
     RemoveImageRequest,
     RemoveImagesRequest,
     SpreadImageRequest,
@@ -56,9 +61,11 @@ from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, Re
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.image_removal import preview_removals, refuse_in_use, remove_images
+from swarm_manager.relay.node_storage import ask_nodes, permitted_measurements
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import first_few, shown_name
 
@@ -132,22 +139,60 @@ class ImageRpcs:
 
     async def InspectImage(self, request: InspectImageRequest) -> bytes:
         """Return what the engine of a node says of the image that a task would get."""
-        view, name = await self._store.catch_up(), _required(request.name)
+        node, request.name = await self._holder(request.name)
+        return await answer_of(self._nodes, node.id, "InspectImage", request)
+
+    async def DownloadImage(self, request: DownloadImageRequest) -> AsyncIterator[bytes]:
+        """Relay the image that a task would get."""
+        node, request.name = await self._holder(request.name)
+        relayed = self._nodes.call(node.id, "DownloadImage", serialized(request), open_stream().over)
+        async with self._audit.recorded(node, verb="save image from", program=request.name), aclosing(relayed):
+            async for answer in relayed:
+                yield answer
+
+    async def ImportImage(self, requests: AsyncIterator[ImportImageRequest]) -> bytes:
+        """Have a node make an image of an archive of files."""
+        first = await anext(requests, ImportImageRequest())
+        node = _upload_node(await self._store.catch_up())
+        relayed = self._nodes.call(node.id, "ImportImage", serialized(first, requests))
+        async with self._audit.recorded(node, verb="load image into", program="imported files"), aclosing(relayed):
+            async for answer in relayed:
+                return answer
+            raise UnavailableError("The node sent no answer.")
+
+    async def MeasureStorage(self, request: MeasureStorageRequest) -> AsyncIterator[NodeStorage]:
+        """Yield what takes room in each node's engine."""
+        view = await self._store.catch_up()
+        for answer in await ask_nodes(view, self._nodes, "MeasureStorage", permitted_measurements(view, request)):
+            yield answer
+
+    async def PruneBuildCache(self, request: PruneBuildCacheRequest) -> AsyncIterator[NodeStorage]:
+        """Delete records from the build caches of the nodes that the caller may update."""
+        view = await self._store.catch_up()
+        nodes = list(filter(may_change(view), view.nodes.values()))
+        async with self._audit.recorded(*nodes, verb="remove image from", program="the build cache"):
+            answers = await ask_nodes(view, self._nodes, "PruneBuildCache", {node.id: request for node in nodes})
+        for answer in answers:
+            yield answer
+
+    async def _holder(self, given: str) -> tuple[Node, str]:
+        """Return a node that has the image of this name or id, a manager if possible, and the image's id."""
+        view, name = await self._store.catch_up(), _required(given)
         pulled = pulled_digest(view, grants(view), name)
         claims = await sources.search(view, self._nodes, pinned_name(name, pulled)) if pulled else {}
         if not any(claims.values()):
             claims = await sources.search(view, self._nodes, name)
-        if not any(claims.values()) and (digest_in(name) or ID_PREFIX.fullmatch(request.name)):
-            name = pinned_name(name, digest_in(name)) if "@" in name else request.name
+        if not any(claims.values()) and (digest_in(name) or ID_PREFIX.fullmatch(given)):
+            name = pinned_name(name, digest_in(name)) if "@" in name else given
             claims = await sources.survey(self._nodes, claims, name)
         holders = [node_id for node_id, found in claims.items() if found]
         managers = [node_id for node_id in holders if sources.is_manager(view.nodes[node_id])]
         if not holders:
-            raise NotFoundError(f"No node has the image {request.name}.")
+            raise NotFoundError(f"No node has the image {given}.")
         if len({claims[node_id] for node_id in managers or holders}) > 1:
             raise RefusedError(f"The nodes have different images named {name}; pull, load or build it again.")
         node_id = min(managers or holders)
-        return await answer_of(self._nodes, node_id, "InspectImage", InspectImageRequest(name=claims[node_id]))
+        return view.nodes[node_id], claims[node_id]
 
     async def AdmitUpload(self, request: ImageOnNode) -> ImageOnNode:
         """Return the node that would take the caller's image."""

@@ -6,7 +6,7 @@ The functions are pure.  Managers apply them; a client does so only until an upg
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from swarm_api.images.image_names import digest_in, listed_name, pinned_name, spare_name
+from swarm_api.images.image_names import all_names, digest_in, listed_name, pinned_name, spare_name
 from swarm_api.images.listing import UnknownImageError, copies_of, is_unused, plain_names, short_name, shown_names
 from swarm_api.images.notes import note_name, noted_digest, noted_pin
 from swarm_api.images_pb2 import ImageRemoval, NodeImages, RemoveImagesRequest, ServiceImage
@@ -35,9 +35,10 @@ def plan_removals(
             yield _of_name(name, nodes, force=request.force)
         except UnknownImageError as error:
             yield Removal(ImageRemoval(image=name, refusal=str(error)))
-    if request.prune:
-        yield from _of_unused(nodes, everything=request.prune == RemoveImagesRequest.PRUNE_ALL)
     others = {name_of(note): note for note in notes if noted_pin(note)}
+    if request.prune:
+        candidates = _among(request.among, nodes, others.values()) if request.HasField("among") else nodes
+        yield from _of_unused(candidates, everything=request.prune == RemoveImagesRequest.PRUNE_ALL)
     users: dict[str, list[tuple[ServiceImage, Config | None]]] = {}
     for user in request.services:
         users.setdefault(user.image, []).append((user, others.pop(note_name(user.service), None)))
@@ -69,6 +70,21 @@ def _of_name(name: str, nodes: Sequence[NodeImages], *, force: bool) -> Removal:
         if fetched := [pin for image in node.images for pin in image.names if pin in pins]:
             removal.names.setdefault(node.node_id, fetched)
     return removal
+
+
+def _among(among: RemoveImagesRequest.Among, nodes: Sequence[NodeImages], notes: Iterable[Config]) -> list[NodeImages]:
+    """Return the nodes with only those images that one engine with all of them would prune."""
+    awaited = {noted_pin(note).rpartition("@")[2] for note in notes}
+    chosen = set(among.ids)
+    for image in (image for node in nodes for image in node.images):
+        is_tagged = not all(map(digest_in, image.names))  # a spare copy stands for a tag on a node that may be down
+        is_awaited = not awaited.isdisjoint(map(digest_in, all_names(image)))
+        if not is_unused(image) or (among.only_untagged and (is_tagged or is_awaited)):
+            chosen.discard(image.id)
+    return [
+        NodeImages(node_id=node.node_id, node=node.node, images=[image for image in node.images if image.id in chosen])
+        for node in nodes
+    ]
 
 
 def _of_unused(nodes: Sequence[NodeImages], *, everything: bool) -> Iterator[Removal]:

@@ -31,6 +31,7 @@ HARMLESS: set[str] = {
     "Standalone.shown_name",  # only the manager sets it
     "Standalone.has_image_volumes",  # an old manager spreads all containers
     "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
+    "RemoveRequest.prune",  # an old manager keeps the networks that it always kept
     "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
     "RestoreBackupsRequest.live",  # an old manager knows no other way
     "ExecStart.event_id",  # an old worker reports no commands

@@ -6,7 +6,7 @@ Its first entry is the image's manifest, so that a node knows which layers it la
 import hashlib
 import shutil
 import tarfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, cast
@@ -14,7 +14,7 @@ from typing import IO, cast
 from google.protobuf.message import DecodeError
 from swarm_api.images.image_archive import MAX_MANIFEST_BYTES, BadImageError, sizes_of, whole_archive
 from swarm_api.images.image_names import digest_of
-from swarm_api.images_pb2 import ImageManifest
+from swarm_api.images_pb2 import DownloadImageRequest, DownloadImageResponse, ImageManifest
 from swarm_api.restic.process import PIPE_BYTES, Process
 
 from swarm_worker.images.store import ImageStore
@@ -30,6 +30,17 @@ def send_image(store: ImageStore, image_id: str, restic: Process) -> None:
         sizes = sizes_of(manifest)
         for data in whole_archive(manifest, lambda digest: _checked(image.layer(digest, 0), digest, sizes[digest])):
             restic.write(data)
+
+
+def image_parts(store: ImageStore, request: DownloadImageRequest) -> Generator[DownloadImageResponse, None, None]:
+    """Yield an image's manifest and layers; BadImageError if the engine's copy is damaged. Blocks."""
+    with ExitStack() as stack:
+        image, manifest = store.open(request.name, stack)
+        yield DownloadImageResponse(manifest=manifest)
+        for digest, size_bytes in sizes_of(manifest).items():
+            if digest not in request.skipped_layers:
+                for data in filter(None, _checked(image.layer(digest, 0), digest, size_bytes)):
+                    yield DownloadImageResponse(data=data)
 
 
 def _checked(pieces: Iterable[bytes], digest: str, size_bytes: int) -> Iterator[bytes]:

@@ -2,9 +2,16 @@
 
 import asyncio
 import json
+import tempfile
+from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 
 from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import (
+    DownloadImageRequest,
+    DownloadImageResponse,
+    ImageOnNode,
+    ImportImageRequest,
     InspectImageRequest,
     InspectImageResponse,
     RemoveImageRequest,
@@ -12,7 +19,10 @@ from swarm_api.images_pb2 import (
 )
 
 from swarm_worker.engine.calls import images
+from swarm_worker.images.snapshots import image_parts
 from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.transfers.disk import require_room
 
 
 class ImageRpcs(ContainerRpcs):
@@ -28,5 +38,33 @@ class ImageRpcs(ContainerRpcs):
     async def InspectImage(self, request: InspectImageRequest) -> InspectImageResponse:
         """Return the engine's description of the image with this id."""
         found = await asyncio.to_thread(self._images.store.get, request.name)
-        described = await images.inspect(self._engine, found.engine_id)
+        describe = images.history if request.history else images.inspect
+        described = await describe(self._engine, found.engine_id)
         return InspectImageResponse(id=request.name, engine_json=json.dumps(described).encode())
+
+    async def DownloadImage(self, request: DownloadImageRequest) -> AsyncIterator[DownloadImageResponse]:
+        """Yield the image with this id."""
+        parts = image_parts(self._images.store, request)
+        thread = ThreadPoolExecutor(1, "download")  # one, so that the close waits for a read that is under way
+        try:
+            while part := await asyncio.wrap_future(thread.submit(lambda: next(parts, None))):
+                yield part
+        except OSError as error:
+            raise RefusedError(f"The image cannot be read: {error}") from error
+        finally:
+            thread.submit(parts.close)
+            thread.shutdown(wait=False)
+
+    async def ImportImage(self, requests: AsyncIterator[ImportImageRequest]) -> ImageOnNode:
+        """Make an image of an archive. The engine gets it only when it is whole, because it would accept a part."""
+        first = await anext(requests)
+        folder = self._paths.state_dir
+        with tempfile.TemporaryFile(dir=folder) as archive:
+            async for request in requests:
+                require_room(folder, archive.tell() + len(request.data))  # also for the engine's copy
+                await asyncio.to_thread(archive.write, request.data)
+                if request.is_last:
+                    archive.seek(0)
+                    engine_id = await images.import_files(self._engine, first, archive)
+                    return ImageOnNode(id=await self._images.adopt(engine_id))
+        raise RefusedError("The archive stopped before its end; send it again.")

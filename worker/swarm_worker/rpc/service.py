@@ -36,6 +36,7 @@ from swarm_worker.rpc.node_logs import read_node_log
 from swarm_worker.rpc.ports import PortRpcs
 from swarm_worker.rpc.registries import RegistryRpcs
 from swarm_worker.rpc.restores import RestoreRpcs
+from swarm_worker.rpc.storage import StorageRpcs
 from swarm_worker.rpc.trace import TraceRpcs
 from swarm_worker.rpc.usage import UsageRpcs
 from swarm_worker.rpc.volumes import VolumeRpcs
@@ -76,6 +77,7 @@ class ContainerService(
     MountSourceRpcs,
     PortRpcs,
     RegistryRpcs,
+    StorageRpcs,
     TraceRpcs,
     UsageRpcs,
     VolumeRpcs,

@@ -89,6 +89,9 @@ def _new_record(txn: PlanningTransaction, task: Task, found: AnonymousVolume) ->
     volume = Volume(id=next(txn.fresh_ids), anonymous=origin)
     volume.meta.created_at.CopyFrom(txn.now)
     volume.spec.annotations.name = found.name
+    for mount in task.spec.container.mounts:
+        if canonical(mount.target) == found.target:
+            volume.spec.annotations.labels.update(mount.volume_labels)
     if STACK_LABEL in service.labels:
         volume.spec.annotations.labels[STACK_LABEL] = service.labels[STACK_LABEL]
     copy = volume.data.add(node_id=task.node_id, users=[user_of(task)], state=Copy.STATE_PRESENT, created_at=txn.now)

@@ -18,12 +18,11 @@ from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.containers import find_container, named_container, settled, unless_missing
 from swarm_manager.http.docker.errors import DockerError, not_served
 from swarm_manager.http.docker.images import find_image
-from swarm_manager.http.docker.pruning import PRUNE_FILTERS, is_chosen, unless_in_use
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
 from swarm_manager.http.docker.translate.container_create import container_spec, referenced_containers
 from swarm_manager.http.docker.translate.container_filters import FILTERS, container_passes, own_labels, summary_passes
-from swarm_manager.http.docker.translate.containers import container_json, container_summary, created_ns, labels_of
+from swarm_manager.http.docker.translate.containers import container_json, container_summary, created_ns
 from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
@@ -120,21 +119,3 @@ async def remove_container(call: Call) -> Response:
         removed = await call.ask(STANDALONE.RemoveContainer, request)
     await settled(call, removed.id)
     return empty_answer()
-
-
-@routes.post("/containers/prune", differs="Leaves tasks, and containers on nodes that are down. Counts no bytes.")
-async def prune_containers(call: Call) -> Response:
-    """Remove the containers that do not run."""
-    filters, removed = call.filters(*PRUNE_FILTERS), []
-    for container in (await call.ask(STANDALONE.ListContainers, ListContainersRequest(all=True))).containers:
-        is_stopped = container.HasField("service") and container.state in (
-            container.STATE_CREATED,
-            container.STATE_EXITED,
-        )
-        if is_stopped and is_chosen(filters, labels_of(container), container.service.meta.created_at):
-            with unless_in_use():
-                await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=container.id))
-                removed.append(container.id)
-    for container_id in removed:
-        await settled(call, container_id)
-    return json_answer({"ContainersDeleted": removed, "SpaceReclaimed": 0})

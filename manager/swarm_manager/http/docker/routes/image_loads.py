@@ -38,6 +38,7 @@ async def load_images(call: Call) -> Response:
         with tempfile.TemporaryFile(dir=_FOLDER) as received, tempfile.TemporaryFile(dir=_FOLDER) as unpacked:
             async for chunk in call.chunks():
                 await asyncio.to_thread(_append, received, chunk)
+            yield {"stream": ""}  # clients expect the faults of an archive among the messages, not in the status
             try:
                 archive = await _plain_archive(received, unpacked)
                 for position, tags in enumerate(await asyncio.to_thread(saved_tags, archive)):

@@ -1,25 +1,27 @@
 """Images: list, inspect, pull, tag, remove, and what registries say."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, AsyncIterator
 from http import HTTPStatus
 
 from swarm_api.builds_pb2 import NoteImageRequest
+from swarm_api.images.image_archive import PIECE_BYTES
 from swarm_api.images.image_names import DOCKER_HUB, listed_name, pinned_name, registry_host
-from swarm_api.images_pb2 import ListImagesRequest, RemoveImagesRequest
+from swarm_api.images_pb2 import ImportImageRequest, InspectImageRequest, RemoveImagesRequest
 from swarm_api.registries_pb2 import CheckLoginRequest, ResolveImageRequest
 from swarm_api.spec.validation_container import image_problems
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, progress_answer
-from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.errors import not_served
 from swarm_manager.http.docker.images import find_image, name_image, spread
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import BUILDS, IMAGES, REGISTRIES
 from swarm_manager.http.docker.service_logins import registry_auth
+from swarm_manager.http.docker.storage import node_images
 from swarm_manager.http.docker.translate.fields import Fields, Json
-from swarm_manager.http.docker.translate.images import FILTERS, filtered, image_summaries, versioned
+from swarm_manager.http.docker.translate.images import FILTERS, filtered, history_json, image_summaries, versioned
 
 routes = Routes()
 
@@ -28,8 +30,7 @@ routes = Routes()
 async def list_images(call: Call) -> Response:
     """List the images that pass the filters."""
     filters = call.filters(*FILTERS)
-    async with call.stream(IMAGES.ListImages, ListImagesRequest()) as answers:
-        summaries = image_summaries([node async for node in answers])
+    summaries = image_summaries(await node_images(call))
     return json_answer(filtered(summaries, filters, filters.values("reference") + call.texts("filter")))
 
 
@@ -39,11 +40,21 @@ async def inspect_image(call: Call) -> Response:
     return json_answer(await find_image(call, call.path("name")))
 
 
-@routes.post("/images/create", differs="A manager pulls one tag for its platform, and all nodes get it. No imports.")
+@routes.get("/images/{name:.+}/history", differs="A node that has the image answers, a manager if possible.")
+async def image_history(call: Call) -> Response:
+    """List the steps that made an image, the last one first."""
+    request = InspectImageRequest(name=call.path("name"), history=True)
+    with not_found_as(f"No such image: {request.name}"):
+        return json_answer(history_json(await call.ask(IMAGES.InspectImage, request)))
+
+
+@routes.post(
+    "/images/create", differs="A manager pulls one tag for its platform, and all nodes get it. No import of a URL."
+)
 async def pull_image(call: Call) -> Response:
     """Bring an image from its registry to all nodes."""
     if call.text("fromSrc"):
-        raise not_served("the import of a file system", "import it into an engine, then use 'docker save' and 'load'")
+        return await progress_answer(call, _import_files(call))
     name = listed_name(versioned(call.text("fromImage"), call.text("tag")))
 
     async def progress() -> AsyncGenerator[Json]:
@@ -68,9 +79,7 @@ async def pull_image(call: Call) -> Response:
 @routes.post("/images/{name:.+}/tag", differs="All nodes get the image.")
 async def tag_image(call: Call) -> Response:
     """Give an image another name."""
-    name = versioned(call.text("repo"), call.text("tag"))
-    if any(image_problems(name)):
-        raise BadRequestError(f"invalid reference format: {name!r} is not a name such as registry.example.com/web:1")
+    name = _new_name(call)
     await name_image(call, name, (await find_image(call, call.path("name")))["Id"])
     return empty_answer(HTTPStatus.CREATED)
 
@@ -96,6 +105,34 @@ async def check_login(call: Call) -> Response:
     """Ask a registry whether it accepts a login."""
     await call.ask(REGISTRIES.CheckLogin, CheckLoginRequest(login=_login(await call.body())))
     return json_answer({"Status": "Login Succeeded", "IdentityToken": ""})
+
+
+async def _import_files(call: Call) -> AsyncGenerator[Json]:
+    """Make an image of the archive in the body, and yield its id."""
+    if call.text("fromSrc") != "-":
+        raise not_served("the import of a URL", "download the archive, and import the file")
+    name = _new_name(call) if call.text("repo") else ""
+
+    async def requests() -> AsyncIterator[ImportImageRequest]:
+        yield ImportImageRequest(
+            changes=call.texts("changes"), comment=call.text("message"), platform=call.text("platform")
+        )
+        async for chunk in call.chunks():
+            for offset in range(0, len(chunk), PIECE_BYTES):
+                yield ImportImageRequest(data=chunk[offset : offset + PIECE_BYTES])
+        yield ImportImageRequest(is_last=True)
+
+    image = await call.ask(IMAGES.ImportImage, requests())
+    if name:
+        await name_image(call, name, image.id)
+    yield {"status": image.id}
+
+
+def _new_name(call: Call) -> str:
+    name = versioned(call.text("repo"), call.text("tag"))
+    if any(image_problems(name)):
+        raise BadRequestError(f"invalid reference format: {name!r} is not a name such as registry.example.com/web:1")
+    return name
 
 
 def _login(auth: Fields) -> RegistrySource:

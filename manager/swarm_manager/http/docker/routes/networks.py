@@ -9,7 +9,6 @@ from swarm_api.standalone_pb2 import ListContainersRequest
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.errors import DockerError
-from swarm_manager.http.docker.pruning import PRUNE_FILTERS, is_chosen, unless_in_use
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
 from swarm_manager.http.docker.translate.container_networks import members_json
@@ -68,15 +67,3 @@ async def remove_network(call: Call) -> Response:
     """Remove a network that nothing uses."""
     await call.ask(CONTROL.RemoveNetwork, RemoveRequest(id=(await named_network(call)).id))
     return empty_answer()
-
-
-@routes.post("/networks/prune")
-async def prune_networks(call: Call) -> Response:
-    """Remove the networks that nothing uses."""
-    filters, removed = call.filters(*PRUNE_FILTERS), []
-    for network in await cluster_networks(call):
-        if not network.spec.ingress and is_chosen(filters, network.spec.annotations.labels, network.meta.created_at):
-            with unless_in_use():
-                await call.ask(CONTROL.RemoveNetwork, RemoveRequest(id=network.id))
-                removed.append(network.spec.annotations.name)
-    return json_answer({"NetworksDeleted": removed})

@@ -21,6 +21,15 @@ def image_json(found: InspectImageResponse) -> Json:
     return {"ContainerConfig": described.child("Config").data} | described.data | {"Id": found.id, "RepoTags": tags}
 
 
+def history_json(found: InspectImageResponse) -> list[Json]:
+    """Return the engine's history of an image, with its id and tags as in `image_json`."""
+    listed = Fields({"History": parse_json(found.engine_json, "The node's answer")}).children("History")
+    steps = [step.data | {"Tags": plain_names(Image(names=step.texts("Tags"))) or None} for step in listed]
+    if steps:
+        steps[0]["Id"] = found.id
+    return steps
+
+
 def image_summaries(nodes: Iterable[NodeImages]) -> list[Json]:
     """Return the images of all nodes, the newest first."""
     copies: dict[str, list[Image]] = {}

@@ -9,6 +9,7 @@ from swarm_manager.http.docker.translate.filters import Filters
 from swarm_manager.http.docker.translate.times import format_time
 
 FILTERS = ("name", "label", "driver", "dangling")
+ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 _LOCAL = "local"
 
 
@@ -18,6 +19,8 @@ def volume_spec(body: Fields, default_name: str) -> VolumeSpec:
     spec = VolumeSpec(driver="" if driver == _LOCAL else driver, driver_opts=body.mapping("DriverOpts"))
     spec.annotations.name = body.text("Name") or default_name
     spec.annotations.labels.update(body.mapping("Labels"))
+    if not body.text("Name"):
+        spec.annotations.labels[ANONYMOUS_LABEL] = ""
     body.refuse_unread()
     return spec
 

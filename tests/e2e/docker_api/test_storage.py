@@ -1,0 +1,112 @@
+"""Saves, sizes and prunes, with a node's plain engine as the oracle."""
+
+import json
+import random
+import tarfile
+from dataclasses import replace
+
+import pytest
+
+from testbed.clients import ENGINE_SOCKET, Docker
+
+IMAGE = "busybox:local"
+KINDS = {"container": "{{.Names}}", "network": "{{.Name}}", "volume": "{{.Name}}", "image": "{{.Repository}}"}
+
+
+@pytest.fixture
+def engine(swarm):
+    return Docker(swarm.hosts[3], socket=ENGINE_SOCKET)
+
+
+def import_image(docker, folder, name, *labels):
+    """Make an image of one file of 300 kB, and return its id."""
+    (folder / "file").write_bytes(random.Random(f"{name}{labels}").randbytes(300_000))
+    with tarfile.open(folder / "files.tar", "w") as archive:
+        archive.add(folder / "file", "file")
+    return docker("import", "-m", "note", *(f"--change=LABEL {label}" for label in labels), folder / "files.tar", name)
+
+
+def test_an_engine_loads_what_was_saved_from_several_nodes(swarm, docker, engine, tmp_path):
+    ids = {
+        name: import_image(replace(engine, host=host), tmp_path, name)
+        for name, host in (("apart:1", swarm.hosts[0]), ("apart:2", swarm.hosts[2]))
+    }
+    assert docker("history", "--format", "{{.Comment}} {{.Size}}", "apart:1") == "note 300kB"
+    assert "No such image" in docker.attempt("save", "-o", tmp_path / "saved", "apart", "absent:1").stderr
+    docker("save", "-o", tmp_path / "saved", "apart", IMAGE)
+    loaded = engine("load", "-q", "-i", tmp_path / "saved")
+    assert loaded.splitlines() == [f"Loaded image: {name}" for name in (*ids, IMAGE)]
+    assert engine("image", "inspect", "-f", "{{.Id}}", *ids).split() == list(ids.values())
+    docker("rmi", *ids)
+
+
+def furnish(docker, folder, side):
+    label = f"side={side}"
+    for kind in ("volume", "network"):
+        docker(kind, "create", "--label", label, f"{side}-idle")
+        docker(kind, "create", "--label", label, "--label", "keep", f"{side}-kept")
+    docker("volume", "create", "--label", label, "-o", "type=tmpfs", "-o", "device=tmpfs", f"{side}-options")
+    import_image(docker, folder, f"{side}-idle", label, "replaced=yes")
+    import_image(docker, folder, f"{side}-idle", label)
+    import_image(docker, folder, f"{side}-used", label, "keep=yes")
+    mount = f"--mount=source={side}-used,target=/data,volume-label={label}"
+    docker("create", "--name", f"{side}-kept", mount, f"{side}-used", "none")  # it has the labels of its image
+    write = ("sh", "-c", "head -c 70000 /dev/urandom | tee /own /data/file >/anonymous/file")
+    anonymous = f"--mount=target=/anonymous,volume-label={label}"
+    docker("run", "--name", f"{side}-ended", "--label", label, mount, anonymous, IMAGE, *write)
+
+
+def names(docker, kind, side):
+    everything = ["-a"] if kind == "container" else []
+    listed = docker(kind, "ls", *everything, "--filter", f"label=side={side}", "--format", KINDS[kind])
+    return sorted(name.partition("-")[2] for name in listed.split())
+
+
+def test_prunes_delete_what_an_engine_deletes(docker, engine, tmp_path):
+    sides = {"cluster": docker, "engine": engine}
+    for side, client in sides.items():
+        furnish(client, tmp_path, side)
+    usage = json.loads(docker("system", "df", "-v", "--format", "{{json .}}"))
+    assert [row["Size"] for row in usage["Volumes"] if row["Name"] == "cluster-used"] != ["0B"]
+    assert [row["Size"] for row in usage["Containers"] if row["Names"] == "cluster-ended"] == ["70kB"]
+    foreign = docker("system", "prune", "-af", "--volumes", "--filter", "label=side=engine")
+    assert foreign == "Total reclaimed space: 0B"
+    freed = {}
+    for step in (
+        "container --filter=until=1h",
+        "container --filter=label!=keep",
+        "volume --filter=label!=keep",
+        "network --filter=label!=keep",
+        "image -a --filter=until=1h",
+        "image",
+        "image -a",
+        "container",
+        "volume",
+        "network",
+        "image --all",
+    ):
+        kind, *options = step.split()
+        for side, client in sides.items():
+            output = client(kind, "prune", "-f", f"--filter=label=side={side}", *options)
+            freed[side, step] = output.rpartition(" ")[2]
+        assert names(docker, kind, "cluster") == names(engine, kind, "engine"), step
+        assert (freed["cluster", step] == "0B") == (freed["engine", step] == "0B"), step
+    assert (freed["engine", "image"], freed["cluster", "image"]) == ("300kB", "1.2MB")  # on four nodes
+    for side, client in sides.items():
+        client("volume", "rm", f"{side}-options")
+
+
+@pytest.mark.soak
+def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, engine):
+    def cached(word):
+        caches = (replace(engine, host=host)("system", "df", "-v", "--format", "{{json .}}") for host in swarm.hosts)
+        return any(word in cache for cache in caches)
+
+    recipe = f"FROM {IMAGE}\nRUN echo WORD >/word\nRUN echo WORD >/other\n"
+    build = ["env", "DOCKER_BUILDKIT=1", engine.program, "build", "-"]
+    engine.host.run(build, stdin=recipe.replace("WORD", "of-the-node"))
+    docker("rmi", docker("build", "-q", "-", stdin=recipe.replace("WORD", "of-the-cluster")))
+    docker("builder", "prune", "-af", "--filter", "until=1h")
+    assert cached("of-the-cluster")
+    assert not docker("builder", "prune", "-af").endswith(" 0B")
+    assert (cached("of-the-cluster"), cached("of-the-node")) == (False, True)
