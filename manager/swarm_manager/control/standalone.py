@@ -27,6 +27,7 @@ from swarm_manager.control.port_checks import refuse_taken_ports
 from swarm_manager.control.service_checks import refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.writes import write
+from swarm_manager.core.access.container_names import docker_name, is_name_taken, set_name
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
@@ -36,6 +37,7 @@ from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
 from swarm_manager.rpc.auth import caller_name
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 _Request = SetContainerRunRequest | UpdateContainerRequest | RemoveContainerRequest
@@ -48,6 +50,7 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
         """Create a container without starting it."""
         service_id = new_id()
         spec = _completed(request.spec, short_id(hex_id(service_id)))
+        set_name(spec, spec.annotations.name, self._store.snapshot.cluster, grants(self._store.snapshot))
         prepared = await self._prepare(
             CreateServiceRequest(spec=spec, request_id=request.request_id, await_images=request.await_images)
         )
@@ -55,7 +58,7 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
             return ContainerChange(images_pending=True)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ContainerChange:
-            _claim_name(snapshot, spec.annotations.name)
+            _claim_name(snapshot, spec)
             resolved = resolve_spec(snapshot, prepared.request.spec, of_container=True)
             service = Service(id=service_id, spec=resolved, spec_changed_by=caller_name())
             refuse_unfit_partners(snapshot, [service])
@@ -131,9 +134,10 @@ def _completed(asked: ServiceSpec, own_id: str) -> ServiceSpec:
     return spec
 
 
-def _claim_name(view: View, name: str) -> None:
-    require(view, ["create"], SERVICE.noun, name)
-    if view.id_of_name(SERVICE.number, name) is not None:
+def _claim_name(view: View, spec: ServiceSpec) -> None:
+    require(view, ["create"], SERVICE.noun, spec.annotations.name)
+    if is_name_taken(view, spec):
+        name = docker_name(Service(spec=spec))
         raise AlreadyExistsError(
             f'The name "/{name}" is already in use by a container or service; remove that one, or choose another name.'
         )
@@ -195,10 +199,11 @@ def _refuse_ports_of_others(view: View, service: Service) -> None:
 
 def _update(view: View, service: Service, request: UpdateContainerRequest) -> None:
     if request.name:
-        _claim_name(view, request.name)
-        if policy_of(view.cluster, request.name) != policy_of(view.cluster, name_of(service)):
+        policy = policy_of(view.cluster, name_of(service))
+        set_name(service.spec, request.name, view.cluster, grants(view))
+        _claim_name(view, service.spec)
+        if policy_of(view.cluster, name_of(service)) != policy:
             raise RefusedError(f"The name {request.name} is under another policy; create a new container there.")
-        service.spec.annotations.name = request.name
     spec = copy_of(service.spec)
     _change_networks(view, spec, request)
     for name in ("restart", "resources"):
