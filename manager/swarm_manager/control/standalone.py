@@ -63,6 +63,7 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
             service = Service(id=service_id, spec=resolved, spec_changed_by=caller_name())
             refuse_unfit_partners(snapshot, [service])
             changes.create(service)
+            changes.mounts = prepared.mount_terms()
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return ContainerChange(id=hex_id(service_id), warnings=prepared.warnings)
 
