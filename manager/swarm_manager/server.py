@@ -97,6 +97,7 @@ from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
+from swarm_manager.relay.move_partner import MovePartner
 from swarm_manager.relay.pin_images import PinImages
 from swarm_manager.relay.readings import ReadingRpcs
 from swarm_manager.relay.registries import RegistryRpcs
@@ -295,7 +296,9 @@ class Manager:
             "BackupRestores": BackupRestoresRpcs(self._store),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
             "StandaloneContainers": StandaloneRpcs(
-                self._store, [PinImages(self._store, self._tunnels)], self._sessions
+                self._store,
+                [PinImages(self._store, self._tunnels), MovePartner(self._store, self._tunnels)],
+                self._sessions,
             ),
             "Ca": CaRpcs(self._store),
             "Certificates": CertificateRpcs(self._store),
