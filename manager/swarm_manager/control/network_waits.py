@@ -1,18 +1,28 @@
 """Waits until the nodes' heartbeats confirm that their networking has the latest changes."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
 
 from swarm_api.standalone_pb2 import WaitNetworksRequest, WaitNetworksResponse
 
 from swarm_manager.control.long_polls import wait_for_news
 from swarm_manager.control.preparation import PreparingServicer, Step
 from swarm_manager.core.dispatch.affected import nodes_in
-from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.store.interface import Store
 
 #: It counts from the first change that a node has not applied, so a node that hangs delays one call, and no later ones.
 MAX_LAG_S = 5.0
+
+
+class Sessions(Protocol):
+    """The leader's sessions with the nodes (dispatcher/sessions.py)."""
+
+    def wake(self, node_ids: Iterable[str], *, urgent: bool = False) -> None:
+        """Have these nodes sent what has changed for them."""
+
+    async def wait_applied(self, node_ids: Iterable[str], max_lag_s: Callable[[str], float]) -> None:
+        """Return when each node has applied all changes so far, or has been behind for its `max_lag_s`."""
 
 
 class NetworkWaitRpcs(PreparingServicer):

@@ -26,6 +26,7 @@ from swarm_manager.control.permitted import described, find, may_be_privileged, 
 from swarm_manager.control.pruning import refuse_needed_network
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
+from swarm_manager.control.subnet_waits import refuse_without_subnet, wait_for_removed_subnet
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.addresses import free_count, pool_of
@@ -56,7 +57,10 @@ class NetworkRpcs(ResourceServicer):
 
     async def CreateNetwork(self, request: CreateNetworkRequest) -> CreateNetworkResponse:
         """Create a network; a node sets it up when it runs the first task in it."""
-        return await self._create(NETWORK, request, CreateNetworkResponse, new_network)
+        if not request.needs_subnet:
+            return await self._create(NETWORK, request, CreateNetworkResponse, new_network)
+        await wait_for_removed_subnet(self._store, lambda view: new_network(view, request.spec))
+        return await self._create(NETWORK, request, CreateNetworkResponse, _new_usable_network)
 
     async def RemoveNetwork(self, request: RemoveRequest) -> RemoveResponse:
         """Remove a network that no service uses; it is deleted when the last address in it is free."""
@@ -94,6 +98,12 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
     if ipv6_config(spec).subnet:
         _refuse_ipv6_overlap(view, spec)
     return Network(id=new_id(), spec=spec)
+
+
+def _new_usable_network(view: View, spec: NetworkSpec) -> Network:
+    network = new_network(view, spec)
+    refuse_without_subnet(view, network)
+    return network
 
 
 def _refuse_foreign_subnet(view: View, spec: NetworkSpec) -> None:

@@ -10,7 +10,7 @@ from swarm_api.standalone_pb2 import SetContainerRunRequest, WaitContainerReques
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_line, stream_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.containers import named_container, settled, unless_missing
+from swarm_manager.http.docker.containers import known_to_nodes, named_container, settled, unless_missing
 from swarm_manager.http.docker.errors import DockerError
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTAINERS, STANDALONE
@@ -29,13 +29,13 @@ _CONDITIONS = {
 
 
 async def _set_run(call: Call, action: SetContainerRunRequest.Action.ValueType, signal: str = "") -> bool:
-    """Start or stop the container, and wait for its node. Return whether that was a change."""
+    """Start or stop the container, and wait for the nodes. Return whether that was a change."""
     request = SetContainerRunRequest(container=call.path("id"), action=action, stop_signal=signal)
     if call.text("t"):
         request.stop_grace_period.CopyFrom(grace_period(call.integer("t", lowest=-1)))
     with unless_missing(request.container):
         change = await call.ask(STANDALONE.SetContainerRun, request)
-    await settled(call, change.id)
+    await known_to_nodes(call, await settled(call, change.id))
     return not change.unchanged
 
 
@@ -81,7 +81,9 @@ async def pause_container(call: Call) -> Response:
     )
     await call.ask(CONTAINERS.PauseTask, request)
     for _ in range(_PAUSE_POLLS):  # clients inspect next, and the node's report is still on its way
-        if (await named_container(call)).task.status.container.paused == request.paused:
+        container = await named_container(call)
+        if container.task.status.container.paused == request.paused:
+            await known_to_nodes(call, container)
             break
         await asyncio.sleep(_PAUSE_POLL_S)
     return empty_answer()

@@ -8,7 +8,13 @@ from swarm_api.standalone_pb2 import UpdateContainerRequest
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.containers import find_container, named_container, settled
+from swarm_manager.http.docker.containers import (
+    find_container,
+    known_to_nodes,
+    named_container,
+    networks_applied,
+    settled,
+)
 from swarm_manager.http.docker.routes.networks import named_network
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import STANDALONE
@@ -24,12 +30,17 @@ async def _update(call: Call, request: UpdateContainerRequest, undo: UpdateConta
     """Make a change, and undo it if the node refuses: left in the spec, it would fail all later changes."""
     change = await call.ask(STANDALONE.UpdateContainer, request)
     try:
-        await settled(call, change.id)
+        container = await settled(call, change.id)
     except StatusError:
         if undo is not None:
             with suppress(StatusError):
                 await _update(call, undo)
         raise
+    if container.state == container.STATE_RUNNING:
+        if request.disconnect:
+            await networks_applied(call, [request.disconnect])
+        else:
+            await known_to_nodes(call, container)
     return list(change.warnings)
 
 

@@ -7,15 +7,26 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
 import grpc
-from swarm_api.control_pb2 import ListRequest
+from swarm_api.control_pb2 import Filter, ListRequest
 from swarm_api.objects_pb2 import Network
-from swarm_api.standalone_pb2 import CreateContainerRequest, ListContainersRequest, RemoveContainerRequest
+from swarm_api.standalone_pb2 import (
+    ClusterContainer,
+    CreateContainerRequest,
+    ListContainersRequest,
+    RemoveContainerRequest,
+)
 from swarm_api.syntax.placement import parse_platform
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.containers import find_container, named_container, settled, unless_missing
+from swarm_manager.http.docker.containers import (
+    find_container,
+    known_to_nodes,
+    named_container,
+    settled,
+    unless_missing,
+)
 from swarm_manager.http.docker.errors import DockerError, not_served
 from swarm_manager.http.docker.images import find_image
 from swarm_manager.http.docker.routing import Routes
@@ -27,6 +38,7 @@ from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
+_DELETION_POLLS, _DELETION_POLL_S = 50, 0.1
 _SUMMARIES_AT_ONCE = 200  # then other work of the manager has its turn
 
 
@@ -104,7 +116,8 @@ async def create_container(call: Call) -> Response:
         await settled(call, created.id)
     except StatusError:
         with suppress(StatusError):
-            await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=created.id))
+            await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=created.id, volumes=True))
+            await settled(call, created.id)
         raise
     return json_answer({"Id": created.id, "Warnings": [*warnings, *created.warnings]}, HTTPStatus.CREATED)
 
@@ -117,5 +130,22 @@ async def remove_container(call: Call) -> Response:
     request = RemoveContainerRequest(container=call.path("id"), force=call.flag("force"), volumes=call.flag("v"))
     with unless_missing(request.container):
         removed = await call.ask(STANDALONE.RemoveContainer, request)
-    await settled(call, removed.id)
+    container = await settled(call, removed.id)
+    if request.force:  # else it had stopped before
+        await known_to_nodes(call, container)
+    if container.service.deletes_volumes:
+        with suppress(StatusError):  # the container is removed in any case
+            await _wait_for_volume_deletions(call, container)
     return empty_answer()
+
+
+async def _wait_for_volume_deletions(call: Call, container: ClusterContainer) -> None:
+    """Wait for the removed container's anonymous volumes, but not for long: their node may be down."""
+    names = [mount.source for mount in container.task.spec.container.mounts if mount.inherited]
+    if not names:
+        return
+    for _ in range(_DELETION_POLLS):
+        listed = await call.ask(CONTROL.ListVolumes, ListRequest(filter=Filter(names=names)))
+        if not any(volume.HasField("removal") for volume in listed.volumes):
+            return
+        await asyncio.sleep(_DELETION_POLL_S)

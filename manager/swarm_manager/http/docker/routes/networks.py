@@ -8,6 +8,7 @@ from swarm_api.standalone_pb2 import ListContainersRequest
 
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call, not_found_as
+from swarm_manager.http.docker.containers import networks_applied
 from swarm_manager.http.docker.errors import DockerError
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
@@ -58,7 +59,8 @@ async def inspect_network(call: Call) -> Response:
 async def create_network(call: Call) -> Response:
     """Create a network."""
     spec, warnings = network_spec(await call.body())
-    network = (await call.ask(CONTROL.CreateNetwork, CreateNetworkRequest(spec=spec))).network
+    network = (await call.ask(CONTROL.CreateNetwork, CreateNetworkRequest(spec=spec, needs_subnet=True))).network
+    await networks_applied(call, [network.id])
     return json_answer({"Id": network.id, "Warning": " ".join(warnings)}, HTTPStatus.CREATED)
 
 
