@@ -99,3 +99,8 @@ def is_ip(host: str) -> bool:
 def is_ipv6(host: str) -> bool:
     """Whether this is an IPv6 address, without brackets."""
     return ":" in host and is_ip(host)
+
+
+def mac_of(address: str) -> str:
+    """The MAC address of the container or gateway with this overlay address. Every node computes the same one."""
+    return "02:42:" + ipaddress.IPv4Address(address).packed.hex(":")

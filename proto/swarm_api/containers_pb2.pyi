@@ -1430,6 +1430,77 @@ class ResizeTerminalResponse(_message.Message):
 Global___ResizeTerminalResponse: _TypeAlias = ResizeTerminalResponse  # noqa: Y015
 
 @_typing.final
+class ReadHealthLogRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadHealthLogRequest: _TypeAlias = ReadHealthLogRequest  # noqa: Y015
+
+@_typing.final
+class HealthLog(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Check(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        STARTED_AT_FIELD_NUMBER: _builtins.int
+        FINISHED_AT_FIELD_NUMBER: _builtins.int
+        EXIT_CODE_FIELD_NUMBER: _builtins.int
+        OUTPUT_FIELD_NUMBER: _builtins.int
+        started_at: _builtins.str
+        """RFC 3339, by the node's clock"""
+        finished_at: _builtins.str
+        exit_code: _builtins.int
+        output: _builtins.str
+        def __init__(
+            self,
+            *,
+            started_at: _builtins.str = ...,
+            finished_at: _builtins.str = ...,
+            exit_code: _builtins.int = ...,
+            output: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["exit_code", b"exit_code", "finished_at", b"finished_at", "output", b"output", "started_at", b"started_at"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CHECKS_FIELD_NUMBER: _builtins.int
+    FAILING_STREAK_FIELD_NUMBER: _builtins.int
+    failing_streak: _builtins.int
+    @_builtins.property
+    def checks(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealthLog.Check]:
+        """the oldest first"""
+
+    def __init__(
+        self,
+        *,
+        checks: _abc.Iterable[Global___HealthLog.Check] | None = ...,
+        failing_streak: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "failing_streak", b"failing_streak"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HealthLog: _TypeAlias = HealthLog  # noqa: Y015
+
+@_typing.final
 class ReadEngineStatsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -90,6 +90,11 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.ResizeTerminalRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.ResizeTerminalResponse.FromString,
                 _registered_method=True)
+        self.ReadHealthLog = channel.unary_unary(
+                '/swarm.v1.Containers/ReadHealthLog',
+                request_serializer=swarm__api_dot_containers__pb2.ReadHealthLogRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.HealthLog.FromString,
+                _registered_method=True)
         self.ReadEngineStats = channel.unary_stream(
                 '/swarm.v1.Containers/ReadEngineStats',
                 request_serializer=swarm__api_dot_containers__pb2.ReadEngineStatsRequest.SerializeToString,
@@ -223,6 +228,13 @@ class ContainersServicer:
 
     def ResizeTerminal(self, request, context):
         """Sets the size of the terminal of a task's first process.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadHealthLog(self, request, context):
+        """The latest results of the health check of a task's container.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -366,6 +378,11 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.ResizeTerminal,
                     request_deserializer=swarm__api_dot_containers__pb2.ResizeTerminalRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.ResizeTerminalResponse.SerializeToString,
+            ),
+            'ReadHealthLog': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadHealthLog,
+                    request_deserializer=swarm__api_dot_containers__pb2.ReadHealthLogRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.HealthLog.SerializeToString,
             ),
             'ReadEngineStats': grpc.unary_stream_rpc_method_handler(
                     servicer.ReadEngineStats,
@@ -720,6 +737,33 @@ class Containers:
             '/swarm.v1.Containers/ResizeTerminal',
             swarm__api_dot_containers__pb2.ResizeTerminalRequest.SerializeToString,
             swarm__api_dot_containers__pb2.ResizeTerminalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadHealthLog(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Containers/ReadHealthLog',
+            swarm__api_dot_containers__pb2.ReadHealthLogRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.HealthLog.FromString,
             options,
             channel_credentials,
             insecure,

@@ -61,6 +61,8 @@ class ContainersStub:
     """The paths in which a task's container differs from its image."""
     ResizeTerminal: _grpc.UnaryUnaryMultiCallable[_containers_pb2.ResizeTerminalRequest, _containers_pb2.ResizeTerminalResponse]
     """Sets the size of the terminal of a task's first process."""
+    ReadHealthLog: _grpc.UnaryUnaryMultiCallable[_containers_pb2.ReadHealthLogRequest, _containers_pb2.HealthLog]
+    """The latest results of the health check of a task's container."""
     ReadEngineStats: _grpc.UnaryStreamMultiCallable[_containers_pb2.ReadEngineStatsRequest, _containers_pb2.EngineStats]
     """All counters that the engine has of a task's container. WatchUsage costs a node far less."""
     Forward: _grpc.StreamStreamMultiCallable[_containers_pb2.ForwardRequest, _containers_pb2.ForwardResponse]
@@ -118,6 +120,8 @@ class ContainersAsyncStub(ContainersStub):
     """The paths in which a task's container differs from its image."""
     ResizeTerminal: _aio.UnaryUnaryMultiCallable[_containers_pb2.ResizeTerminalRequest, _containers_pb2.ResizeTerminalResponse]  # type: ignore[assignment]
     """Sets the size of the terminal of a task's first process."""
+    ReadHealthLog: _aio.UnaryUnaryMultiCallable[_containers_pb2.ReadHealthLogRequest, _containers_pb2.HealthLog]  # type: ignore[assignment]
+    """The latest results of the health check of a task's container."""
     ReadEngineStats: _aio.UnaryStreamMultiCallable[_containers_pb2.ReadEngineStatsRequest, _containers_pb2.EngineStats]  # type: ignore[assignment]
     """All counters that the engine has of a task's container. WatchUsage costs a node far less."""
     Forward: _aio.StreamStreamMultiCallable[_containers_pb2.ForwardRequest, _containers_pb2.ForwardResponse]  # type: ignore[assignment]
@@ -238,6 +242,14 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_containers_pb2.ResizeTerminalResponse, _abc.Awaitable[_containers_pb2.ResizeTerminalResponse]]:
         """Sets the size of the terminal of a task's first process."""
+
+    @_abc_1.abstractmethod
+    def ReadHealthLog(
+        self,
+        request: _containers_pb2.ReadHealthLogRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_containers_pb2.HealthLog, _abc.Awaitable[_containers_pb2.HealthLog]]:
+        """The latest results of the health check of a task's container."""
 
     @_abc_1.abstractmethod
     def ReadEngineStats(

@@ -23,6 +23,8 @@ NEW_FEATURES: dict[str, str] = {
     "InspectImageRequest.history": "The history of an image",
     "DownloadImageRequest": "Saving an image",
     "ImportImageRequest": "Importing an image",
+    "ReadHealthLogRequest": "Reading the log of a health check",
+    "UpdateContainerRequest.dns_aliases": "Adding links to a container",
     "AcceptBackupRequest": "Accepting a doubtful backup",
     "BackupPolicy.database": "Naming a database in x-backup",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",

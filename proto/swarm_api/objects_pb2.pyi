@@ -119,9 +119,12 @@ class EngineDescription(_message.Message):
     PLUGINS_FIELD_NUMBER: _builtins.int
     STORAGE_DRIVER_FIELD_NUMBER: _builtins.int
     KERNEL_VERSION_FIELD_NUMBER: _builtins.int
+    CGROUP_VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     storage_driver: _builtins.str
     kernel_version: _builtins.str
+    cgroup_version: _builtins.str
+    """1 or 2"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -134,10 +137,11 @@ class EngineDescription(_message.Message):
         plugins: _abc.Iterable[_builtins.str] | None = ...,
         storage_driver: _builtins.str = ...,
         kernel_version: _builtins.str = ...,
+        cgroup_version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kernel_version", b"kernel_version", "labels", b"labels", "plugins", b"plugins", "storage_driver", b"storage_driver", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cgroup_version", b"cgroup_version", "kernel_version", b"kernel_version", "labels", b"labels", "plugins", b"plugins", "storage_driver", b"storage_driver", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1645,6 +1649,8 @@ class RunStatus(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     UPDATE_ERROR_FIELD_NUMBER: _builtins.int
+    BRIDGE_FIELD_NUMBER: _builtins.int
+    RUNTIME_FIELD_NUMBER: _builtins.int
     LAST_EXIT_CODE_FIELD_NUMBER: _builtins.int
     ACTS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
@@ -1665,8 +1671,14 @@ class RunStatus(_message.Message):
     """the latest `Task.spec_version` that it has applied, or failed to apply"""
     update_error: _builtins.str
     """why it failed to"""
+    runtime: _builtins.str
+    """the one that its engine uses for it"""
     last_exit_code: _builtins.int
     """also when it runs again"""
+    @_builtins.property
+    def bridge(self) -> Global___BridgeEndpoint:
+        """while it runs in its engine's default network"""
+
     @_builtins.property
     def acts(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunStatus.Act]:
         """the latest, oldest first"""
@@ -1684,12 +1696,14 @@ class RunStatus(_message.Message):
         image_id: _builtins.str = ...,
         spec_version: _builtins.int = ...,
         update_error: _builtins.str = ...,
+        bridge: Global___BridgeEndpoint | None = ...,
+        runtime: _builtins.str = ...,
         last_exit_code: _builtins.int = ...,
         acts: _abc.Iterable[Global___RunStatus.Act] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["bridge", b"bridge"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "last_exit_code", b"last_exit_code", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "bridge", b"bridge", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "last_exit_code", b"last_exit_code", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "runtime", b"runtime", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3379,3 +3393,33 @@ class SeenImages(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SeenImages: _TypeAlias = SeenImages  # noqa: Y015
+
+@_typing.final
+class BridgeEndpoint(_message.Message):
+    """A container's place in the default network of its node's engine. The addresses mean nothing on other nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    PREFIX_LENGTH_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
+    MAC_ADDRESS_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    prefix_length: _builtins.int
+    gateway: _builtins.str
+    mac_address: _builtins.str
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+        prefix_length: _builtins.int = ...,
+        gateway: _builtins.str = ...,
+        mac_address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "gateway", b"gateway", "mac_address", b"mac_address", "prefix_length", b"prefix_length"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BridgeEndpoint: _TypeAlias = BridgeEndpoint  # noqa: Y015

@@ -798,10 +798,31 @@ Global___TaskSpec: _TypeAlias = TaskSpec  # noqa: Y015
 class Standalone(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ImageLabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     AUTO_REMOVE_FIELD_NUMBER: _builtins.int
     STDIN_ONCE_FIELD_NUMBER: _builtins.int
     PORT_GROUP_FIELD_NUMBER: _builtins.int
     CLIENT_DATA_FIELD_NUMBER: _builtins.int
+    IMAGE_LABELS_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
     HAS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     auto_remove: _builtins.bool
@@ -816,6 +837,10 @@ class Standalone(_message.Message):
     """set by the manager: the container's name for Docker's clients, if its service has another"""
     has_image_volumes: _builtins.bool
     """its image has a VOLUME, so it is placed as a container with data"""
+    @_builtins.property
+    def image_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """those of its image: listings find it by them, and nothing else reads them"""
+
     def __init__(
         self,
         *,
@@ -823,12 +848,13 @@ class Standalone(_message.Message):
         stdin_once: _builtins.bool = ...,
         port_group: _builtins.str = ...,
         client_data: _builtins.str = ...,
+        image_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         shown_name: _builtins.str = ...,
         has_image_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "has_image_volumes", b"has_image_volumes", "port_group", b"port_group", "shown_name", b"shown_name", "stdin_once", b"stdin_once"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "has_image_volumes", b"has_image_volumes", "image_labels", b"image_labels", "port_group", b"port_group", "shown_name", b"shown_name", "stdin_once", b"stdin_once"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

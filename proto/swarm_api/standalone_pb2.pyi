@@ -347,6 +347,26 @@ class UpdateContainerRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DnsAliasesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     CONTAINER_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
@@ -358,6 +378,7 @@ class UpdateContainerRequest(_message.Message):
     CPUSET_CPUS_FIELD_NUMBER: _builtins.int
     MEMORY_SWAP_BYTES_FIELD_NUMBER: _builtins.int
     CLIENT_DATA_FIELD_NUMBER: _builtins.int
+    DNS_ALIASES_FIELD_NUMBER: _builtins.int
     container: _builtins.str
     request_id: _builtins.str
     name: _builtins.str
@@ -373,6 +394,10 @@ class UpdateContainerRequest(_message.Message):
     def restart(self) -> _types_pb2.RestartPolicy: ...
     @_builtins.property
     def resources(self) -> _types_pb2.ResourceRequirements: ...
+    @_builtins.property
+    def dns_aliases(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """added to those of its `dns_config`"""
+
     def __init__(
         self,
         *,
@@ -387,10 +412,11 @@ class UpdateContainerRequest(_message.Message):
         cpuset_cpus: _builtins.str | None = ...,
         memory_swap_bytes: _builtins.int | None = ...,
         client_data: _builtins.str | None = ...,
+        dns_aliases: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_client_data", b"_client_data", "_cpu_shares", b"_cpu_shares", "_cpuset_cpus", b"_cpuset_cpus", "_memory_swap_bytes", b"_memory_swap_bytes", "client_data", b"client_data", "connect", b"connect", "cpu_shares", b"cpu_shares", "cpuset_cpus", b"cpuset_cpus", "memory_swap_bytes", b"memory_swap_bytes", "resources", b"resources", "restart", b"restart"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_data", b"_client_data", "_cpu_shares", b"_cpu_shares", "_cpuset_cpus", b"_cpuset_cpus", "_memory_swap_bytes", b"_memory_swap_bytes", "client_data", b"client_data", "connect", b"connect", "container", b"container", "cpu_shares", b"cpu_shares", "cpuset_cpus", b"cpuset_cpus", "disconnect", b"disconnect", "memory_swap_bytes", b"memory_swap_bytes", "name", b"name", "request_id", b"request_id", "resources", b"resources", "restart", b"restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_data", b"_client_data", "_cpu_shares", b"_cpu_shares", "_cpuset_cpus", b"_cpuset_cpus", "_memory_swap_bytes", b"_memory_swap_bytes", "client_data", b"client_data", "connect", b"connect", "container", b"container", "cpu_shares", b"cpu_shares", "cpuset_cpus", b"cpuset_cpus", "disconnect", b"disconnect", "dns_aliases", b"dns_aliases", "memory_swap_bytes", b"memory_swap_bytes", "name", b"name", "request_id", b"request_id", "resources", b"resources", "restart", b"restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__client_data: _TypeAlias = _typing.Literal["client_data"]  # noqa: Y015
     _WhichOneofArgType__client_data: _TypeAlias = _typing.Literal["_client_data", b"_client_data"]  # noqa: Y015

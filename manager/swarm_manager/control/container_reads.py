@@ -97,8 +97,12 @@ def _owners(view: View) -> Iterator[Owner]:
 
 
 def _has_labels(owner: Owner, request: ListContainersRequest) -> bool:
-    labels = (owner.spec.task if isinstance(owner, Service) else owner.spec).container.labels
-    return all(key in labels and value in ("", labels[key]) for key, value in request.labels.items())
+    for key, wanted in request.labels.items():
+        spec = owner.spec.task if isinstance(owner, Service) else owner.spec
+        labels = spec.container.labels if key in spec.container.labels else spec.standalone.image_labels
+        if key not in labels or wanted not in ("", labels[key]):
+            return False
+    return True
 
 
 def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequence[Batch]) -> bool:

@@ -24,6 +24,7 @@ from swarm_api.containers_pb2 import (
     ProcessOutput,
     PutArchiveRequest,
     ReadEngineStatsRequest,
+    ReadHealthLogRequest,
     ReadLogsRequest,
     ReadLogsResponse,
     ResizeTerminalRequest,
@@ -189,6 +190,11 @@ class ContainerRpcs:
         require_entry(self._store.snapshot, task)
         async with self._audit.recorded_sparingly(task, verb="attach to"):
             return await self._answer_of(task.node_id, request)
+
+    async def ReadHealthLog(self, request: ReadHealthLogRequest) -> bytes:
+        """Return the latest results of a container's health check."""
+        task = await self._task(request.task_id, "get", "log")
+        return await self._answer_of(task.node_id, request)
 
     async def ReadEngineStats(self, request: ReadEngineStatsRequest) -> AsyncIterator[bytes]:
         """Yield the engine's counters of a task's container."""

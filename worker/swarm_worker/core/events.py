@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import BridgeEndpoint, Task
 from swarm_api.types_pb2 import FoundData
 
 
@@ -60,6 +60,8 @@ class Container:
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
     image_id: str = field(default="", compare=False)
+    runtime: str = field(default="", compare=False)
+    bridge: BridgeEndpoint | None = field(default=None, compare=False)
 
 
 class Step(Enum):

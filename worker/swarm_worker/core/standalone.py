@@ -43,6 +43,10 @@ def observe(record: TaskRecord, container: Container) -> None:
     run.started_at, run.finished_at, run.image_id = container.started_at, container.finished_at, container.image_id
     run.health = "" if container.health is Health.NONE else container.health.name.lower()
     run.phase = _phase(record, container)
+    run.runtime = container.runtime
+    run.ClearField("bridge")
+    if container.bridge is not None:
+        run.bridge.CopyFrom(container.bridge)
 
 
 def _phase(record: TaskRecord, container: Container) -> RunStatus.Phase.ValueType:

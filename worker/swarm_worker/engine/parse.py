@@ -5,7 +5,7 @@ from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
-from swarm_api.objects_pb2 import EngineDescription
+from swarm_api.objects_pb2 import BridgeEndpoint, EngineDescription
 
 from swarm_worker.core.events import Container, Health, Phase
 
@@ -45,6 +45,19 @@ def container(inspected: Json) -> Container:
         started_at=_time(state.get("StartedAt") or ""),
         finished_at=_time(state.get("FinishedAt") or ""),
         image_id=inspected.get("Image") or "",
+        runtime=(inspected.get("HostConfig") or {}).get("Runtime") or "",
+        bridge=_bridge(inspected),
+    )
+
+
+def _bridge(inspected: Json) -> BridgeEndpoint | None:
+    if (joined := endpoints(inspected).get("bridge")) is None:
+        return None
+    return BridgeEndpoint(
+        address=joined["IPAddress"],
+        prefix_length=joined.get("IPPrefixLen"),
+        gateway=joined.get("Gateway"),
+        mac_address=joined.get("MacAddress"),
     )
 
 
@@ -101,6 +114,7 @@ def engine_description(info: Json) -> EngineDescription:
         plugins=sorted(f"{kind}/{name}" for kind, names in plugins.items() for name in names or ()),
         storage_driver=info.get("Driver") or "",
         kernel_version=info.get("KernelVersion") or "",
+        cgroup_version=info.get("CgroupVersion") or "",
     )
 
 

@@ -3,7 +3,15 @@
 import asyncio
 from collections.abc import AsyncGenerator
 
-from swarm_api.containers_pb2 import ContainerUsage, EngineStats, NodeUsage, ReadEngineStatsRequest, WatchUsageRequest
+from swarm_api.containers_pb2 import (
+    ContainerUsage,
+    EngineStats,
+    HealthLog,
+    NodeUsage,
+    ReadEngineStatsRequest,
+    ReadHealthLogRequest,
+    WatchUsageRequest,
+)
 from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 
@@ -15,7 +23,11 @@ FIRST_S = 1.0  # over which the use of processors is measured for the first answ
 
 
 class UsageRpcs(ContainerRpcs):
-    """ReadEngineStats and WatchUsage."""
+    """ReadHealthLog, ReadEngineStats and WatchUsage."""
+
+    async def ReadHealthLog(self, request: ReadHealthLogRequest) -> HealthLog:
+        """Return the latest results of a container's health check."""
+        return await containers.health_log(self._engine, self._container(request.task_id).id)
 
     async def ReadEngineStats(self, request: ReadEngineStatsRequest) -> AsyncGenerator[EngineStats, None]:
         """Yield the engine's counters of a task's container."""

@@ -10,6 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import (
     AttachStart,
     FileChanges,
+    HealthLog,
     ListProcessesResponse,
     LogRead,
     ReadEngineStatsRequest,
@@ -57,6 +58,18 @@ async def inspect(engine: EngineHttp, container_id: str) -> Details:
         is_tmpfs={mount["Destination"]: mount["Type"] == "tmpfs" for mount in found["Mounts"] or ()}
         | dict.fromkeys(found["HostConfig"].get("Tmpfs") or (), True),
     )
+
+
+async def health_log(engine: EngineHttp, container_id: str) -> HealthLog:
+    """Return the results of the health check that the engine still has."""
+    found = await engine.get(f"/containers/{container_id}/json")
+    health = found["State"].get("Health") or {}
+    log = HealthLog(failing_streak=health.get("FailingStreak"))
+    for check in health.get("Log") or ():
+        log.checks.add(
+            started_at=check["Start"], finished_at=check["End"], exit_code=check["ExitCode"], output=check["Output"]
+        )
+    return log
 
 
 def attach(engine: EngineHttp, container_id: str, start: AttachStart) -> AbstractAsyncContextManager[Streams]:
