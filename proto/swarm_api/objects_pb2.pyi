@@ -153,6 +153,26 @@ class NodeDescription(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class StuckTasksEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HOSTNAME_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
@@ -178,6 +198,7 @@ class NodeDescription(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
     BOOT_ID_FIELD_NUMBER: _builtins.int
+    STUCK_TASKS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -242,6 +263,10 @@ class NodeDescription(_message.Message):
     def disk(self) -> Global___Disk:
         """of its engine's data; unset: not known. Small changes are not reported"""
 
+    @_builtins.property
+    def stuck_tasks(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """by task id: what it keeps trying in vain, and why that fails"""
+
     def __init__(
         self,
         *,
@@ -270,10 +295,11 @@ class NodeDescription(_message.Message):
         images: _abc.Iterable[Global___ReportedImage] | None = ...,
         disk: Global___Disk | None = ...,
         boot_id: _builtins.str = ...,
+        stuck_tasks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "stuck_tasks", b"stuck_tasks", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1649,6 +1675,7 @@ class RunStatus(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     UPDATE_ERROR_FIELD_NUMBER: _builtins.int
+    STOP_DEFERRED_FIELD_NUMBER: _builtins.int
     BRIDGE_FIELD_NUMBER: _builtins.int
     RUNTIME_FIELD_NUMBER: _builtins.int
     LAST_EXIT_CODE_FIELD_NUMBER: _builtins.int
@@ -1671,6 +1698,8 @@ class RunStatus(_message.Message):
     """the latest `Task.spec_version` that it has applied, or failed to apply"""
     update_error: _builtins.str
     """why it failed to"""
+    stop_deferred: _builtins.bool
+    """set by the leader, until the next report: it was stopped while its node was down"""
     runtime: _builtins.str
     """the one that its engine uses for it"""
     last_exit_code: _builtins.int
@@ -1696,6 +1725,7 @@ class RunStatus(_message.Message):
         image_id: _builtins.str = ...,
         spec_version: _builtins.int = ...,
         update_error: _builtins.str = ...,
+        stop_deferred: _builtins.bool = ...,
         bridge: Global___BridgeEndpoint | None = ...,
         runtime: _builtins.str = ...,
         last_exit_code: _builtins.int = ...,
@@ -1703,7 +1733,7 @@ class RunStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["bridge", b"bridge"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "bridge", b"bridge", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "last_exit_code", b"last_exit_code", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "runtime", b"runtime", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acts", b"acts", "bridge", b"bridge", "error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "last_exit_code", b"last_exit_code", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "runtime", b"runtime", "spec_version", b"spec_version", "started_at", b"started_at", "stop_deferred", b"stop_deferred", "update_error", b"update_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2585,6 +2615,8 @@ class Volume(_message.Message):
         BEGUN_FIELD_NUMBER: _builtins.int
         MESSAGE_FIELD_NUMBER: _builtins.int
         KEEPS_VOLUME_FIELD_NUMBER: _builtins.int
+        DEFERS_FIELD_NUMBER: _builtins.int
+        FORMER_NAME_FIELD_NUMBER: _builtins.int
         id: _builtins.str
         """tells it from an earlier one"""
         force: _builtins.bool
@@ -2595,6 +2627,10 @@ class Volume(_message.Message):
         """what holds it up"""
         keeps_volume: _builtins.bool
         """only these copies go"""
+        defers: _builtins.bool
+        """see DeleteVolumesRequest.defer"""
+        former_name: _builtins.str
+        """what the nodes call the data, once the record has given up that name"""
         @_builtins.property
         def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """the nodes that have yet to delete their copy"""
@@ -2608,10 +2644,12 @@ class Volume(_message.Message):
             begun: _builtins.bool = ...,
             message: _builtins.str = ...,
             keeps_volume: _builtins.bool = ...,
+            defers: _builtins.bool = ...,
+            former_name: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "force", b"force", "id", b"id", "keeps_volume", b"keeps_volume", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "defers", b"defers", "force", b"force", "former_name", b"former_name", "id", b"id", "keeps_volume", b"keeps_volume", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,6 +25,7 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "DeleteVolumesRequest.defer",  # an old manager refuses while a node is down
     "Standalone.image_labels",  # an old manager finds containers by their own labels only
     "CreateNetworkRequest.needs_subnet",  # with an old manager, the network waits for it
     "CreateServiceRequest.registry_login",  # the reply says whether it was stored
