@@ -19,6 +19,7 @@ from swarm_api.standalone_pb2 import (
 from swarm_api.states import is_standalone
 
 from swarm_manager.control.permitted import sees
+from swarm_manager.control.recent_exits import recently_exited
 from swarm_manager.core.access.container_names import docker_name
 from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, describe, is_settled, obstacle
 from swarm_manager.core.state.snapshot import View
@@ -50,7 +51,15 @@ class ContainerReadRpcs(ServicerBase):
     async def WaitContainer(self, request: WaitContainerRequest) -> AsyncIterator[ClusterContainer]:
         """Send the container now, and again when the condition is met or the container is gone."""
         view = await self._store.catch_up()
-        owner = find_container(view, request.container)
+        try:
+            owner = find_container(view, request.container)
+        except NotFoundError:
+            if (exited := recently_exited(self._store, request.container)) is None:
+                raise
+            yield exited
+            _is_met(view, request.until, exited, exited)  # raises if it was removed because it could not start
+            yield exited
+            return
         first, latest = describe(view, owner), describe(view, owner)
         yield first
         contact, commits = LeaderContact(self._store), self._store.follow(view.index, idle_s=POLL_INTERVAL_S)
