@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.permitted import described, may_change
 from swarm_manager.control.route_warnings import route_warnings
 from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.access.container_names import are_old_and_new
 from swarm_manager.core.allocate.port_ledger import cluster_ports
 from swarm_manager.core.routes.own_router import own_router, reads_labels, routing_ports
 from swarm_manager.core.routes.ownership import Conflict
@@ -115,8 +116,16 @@ def _refuse_new_conflicts(before: View, after: View) -> None:
         loser = conflict.loser
         if loser.id in old.routes and conflict.host in old.routes[loser.id].route.hosts:
             raise _refusal(after, Conflict(conflict.held, conflict.holder, loser))
+        if _is_handed_on(before, after, conflict):
+            continue
         if (conflict.host, loser.id) not in known and not (labels_begin and loser.is_from_label):
             raise _refusal(after, conflict)
+
+
+def _is_handed_on(before: View, after: View, conflict: Conflict) -> bool:
+    """Say whether compose recreates the holder. The new container gets the route when the old one is removed."""
+    old, new = (after.services.get(route.service_id) for route in (conflict.holder, conflict.loser))
+    return old is not None and new is not None and are_old_and_new(old, new) and may_change(before)(old)
 
 
 def _refusal(view: View, conflict: Conflict) -> RefusedError:

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RE
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.access.pulled_images import noting_services, pulled_digest
 from swarm_manager.core.orchestrate.container_states import describe
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.relay.move_partner import MovePartner
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller
@@ -21,6 +22,7 @@ from tests.unit.manager.in_process_manager import door_to
 from tests.unit.manager.test_standalone_containers import Cluster
 
 OLD_ID = "0123456789ab"
+ROUTE = {"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`shop.example.com`)"}
 NAMESPACES = {"bob": ["shop"], "eve": ["shop-eu"], "both": ["shop", "shop-eu"]}
 BOB, EVE, BOTH = (Caller(USER, name, proof=b"a certificate") for name in NAMESPACES)
 
@@ -189,16 +191,26 @@ async def test_a_name_like_that_of_another_namespace_takes_nothing_from_it(clust
 async def test_an_admins_project_stays_outside_the_namespace(cluster):
     cluster.set_policy("shop", PRIVILEGE_POLICY_RESTRICTED)
     shared = {"ports": [{"published_port": 8080, "target_port": 80}], "standalone": {"port_group": "shop/web"}}
-    route = {"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`shop.example.com`)"}
     assert not await cluster.by(BOB).add("shop-web-2", **shared)
     assert "already in use" in await cluster.by(LOCAL_ADMIN).add("shop-web-2")
-    assert not await cluster.add("shop-web-1", labels=route, container={"cap_add": ["SYS_NICE"]}, **shared)
+    assert not await cluster.add("shop-web-1", labels=ROUTE, container={"cap_add": ["SYS_NICE"]}, **shared)
     assert not await cluster.start("shop-web-1")
     assert not await cluster.by(BOB).finds("shop-web-1")
     assert not await cluster.finds(cluster.get("shop-web-1").id)
     assert "already in use" in await cluster.add("shop-web-1")
     assert "may not update" in await cluster.start("shop-web-2")
-    assert "host name" in await cluster.add("shop-web-3", labels=route)
+    assert "host name" in await cluster.add(f"{OLD_ID}_shop-web-1", labels=ROUTE)
+
+
+@pytest.mark.parametrize("caller", [BOB, LOCAL_ADMIN])
+async def test_a_recreate_hands_on_the_route(cluster, caller):
+    temporary = f"{OLD_ID}_shop-web-1"
+    await cluster.by(caller).add("shop-web-1", labels=ROUTE)
+    assert not await cluster.add(temporary, labels=ROUTE)
+    assert not await cluster.ask(pb.RemoveContainerRequest(container="shop-web-1"))
+    assert not await cluster.rename(temporary, "shop-web-1")
+    (route,) = route_table(cluster.store.snapshot).routes.values()
+    assert route.service_id == cluster.get("shop-web-1").service.id
 
 
 async def test_an_empty_anonymous_volume_is_handed_on_only_within_the_namespace(cluster):

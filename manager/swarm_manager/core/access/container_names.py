@@ -3,7 +3,7 @@
 Theory of operation
     Permissions, policies, logins and routes go by the name of a container's service.  Compose chooses names outside the
     namespace: `shop-web-1`, and `0123456789ab_shop-web-1` during a recreate.  For a user who may not create those, the
-    service is named `shop_web-1` or `shop_web-1_0123456789ab`, and only Docker's clients see the name that they chose.
+    service is named `shop_web-1` or `shop_web-1.0123456789ab`, and only Docker's clients see the name that they chose.
 
     The user needs the permission for the service's name as for any other, so a label opens nothing.  Who may use the
     name as it is gets it as it is: an admin's containers stay out of the reach of the namespace's users.
@@ -53,12 +53,20 @@ def is_name_taken(view: View, spec: ServiceSpec) -> bool:
         return True
     project = project_of(spec.task)
     shown = spec.task.standalone.shown_name or spec.annotations.name
-    others = (view.named(SERVICE, name) for name in (shown, _in_namespace(shown, project)))
+    others = (view.named(SERVICE, name) for name in (shown, _in_namespace(shown, project, view.cluster)))
     return any(other and docker_name(other) == shown and project_of(other.spec.task) == project for other in others)
 
 
+def are_old_and_new(first: Service, second: Service) -> bool:
+    """Say whether compose is replacing one of these containers with the other."""
+    final, other = sorted(map(docker_name, (first, second)), key=len)
+    temporary = _TEMPORARY.fullmatch(other)
+    is_of_project = "" != project_of(first.spec.task) == project_of(second.spec.task)
+    return is_of_project and temporary is not None and temporary["name"] == final
+
+
 def _service_name(asked: str, project: str, cluster: Cluster | None, allowed: Grants) -> str:
-    inside = _in_namespace(asked, project)
+    inside = _in_namespace(asked, project, cluster)
     if cluster_version(cluster) < Release(0, 4) or not allowed.may("create", SERVICE.noun, inside):
         return asked
     if not allowed.may("create", SERVICE.noun, asked):
@@ -66,11 +74,11 @@ def _service_name(asked: str, project: str, cluster: Cluster | None, allowed: Gr
     # A rename cannot change the policy, so a temporary name needs that of the final one.
     temporary = _TEMPORARY.fullmatch(asked)
     if temporary and policy_of(cluster, temporary["name"]) != policy_of(cluster, asked):
-        return _while_recreated(temporary["name"], temporary["old_id"])
+        return _while_recreated(temporary["name"], temporary["old_id"], cluster)
     return asked
 
 
-def _in_namespace(asked: str, project: str) -> str:
+def _in_namespace(asked: str, project: str, cluster: Cluster | None) -> str:
     """Return the form that one of compose's names has in the project's namespace, and any other name as it is."""
     if not project:
         return asked
@@ -80,8 +88,11 @@ def _in_namespace(asked: str, project: str) -> str:
         name = f"{project}_{name.removeprefix(f'{project}-')}"
     if not is_in(project, name):
         return asked
-    return _while_recreated(name, temporary["old_id"]) if temporary else name
+    return _while_recreated(name, temporary["old_id"], cluster) if temporary else name
 
 
-def _while_recreated(name: str, old_id: str) -> str:
-    return f"{name}_{old_id}"
+def _while_recreated(name: str, old_id: str, cluster: Cluster | None) -> str:
+    """Return a name beside the final one, which may share its host names; below it, if that is a namespace itself."""
+    beside = f"{name}.{old_id}"
+    is_namespace = "_" not in name or policy_of(cluster, beside) != policy_of(cluster, name)
+    return f"{name}_{old_id}" if is_namespace else beside
