@@ -215,6 +215,20 @@ def test_a_network_problem_marks_its_node() -> None:
     assert cluster.reader.rows["n1"].judgement.reason == node.description.network_problems[0]
 
 
+def test_what_a_node_keeps_failing_at_is_a_problem_until_it_works():
+    cluster = Watched(service_spec("web"))
+    (task,) = cluster.running("web")
+    node = copy_of(cluster.snapshot.nodes[task.node_id])
+    node.description.stuck_tasks[task.id] = "cannot remove the container: device is busy"
+    cluster.put(node)
+    assert cluster.reader.titles == [f"web.1 is stuck on {node.id}"]
+    assert "device is busy" in cluster.reader.problems[0].reason
+    node = copy_of(cluster.snapshot.nodes[task.node_id])
+    node.description.stuck_tasks.clear()
+    cluster.put(node)
+    assert cluster.reader.titles == []
+
+
 def test_every_kind_of_warning_has_a_title() -> None:
     kinds = set(re.findall(r'\("([a-z_]+)", ', inspect.getsource(warnings)))
     assert kinds == WORDING.keys() - {"port", "image_spare"}

@@ -381,6 +381,24 @@ async def test_the_managers_learn_of_problems_with_networks_that_last(
         await until(lambda: not worker.agent.description.network_problems)
 
 
+@pytest.mark.parametrize(("call", "verb"), [("create",) * 2, ("start",) * 2, ("signal", "stop"), ("remove",) * 2])
+async def test_the_managers_learn_of_a_step_that_keeps_failing(tmp_path, monkeypatch, call, verb):
+    def fail(*_):
+        raise UnavailableError("it is busy")
+
+    for delay in ("PROBLEM_DELAY_S", "STUCK_POLL_S", "RESYNC_DELAY_S"):
+        monkeypatch.setattr(agent, delay, 0.01)
+    async with at_work(tmp_path) as worker:
+        setattr(worker.engine, call, fail)
+        worker.assign(make_task())
+        if call in ("signal", "remove"):
+            await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+            worker.assign()
+        await until(lambda: worker.agent.description.stuck_tasks == {"t1": f"cannot {verb} the container: it is busy"})
+        delattr(worker.engine, call)
+        await until(lambda: not worker.agent.description.stuck_tasks)
+
+
 async def test_what_the_engine_s_error_says_is_not_repeated_as_a_problem_with_networks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -182,6 +182,8 @@ class Machine:
 
     def _on_done(self, event: events.StepDone) -> list[Effect]:
         record = self.records.get(event.task_id)
+        if record is not None:
+            record.note_success(event.step)
         if record is None or event.step is Step.SIGNAL or record.current_step is not event.step:
             return []
         record.current_step = None
@@ -200,6 +202,7 @@ class Machine:
         if record is None or record.current_step is not Step.IDENTIFY:
             return []
         record.current_step, record.found_data = None, event.found
+        record.note_success(Step.IDENTIFY)
         effects = self._plan([event.task_id])
         record.found_data = None
         return effects
@@ -238,6 +241,8 @@ class Machine:
         if record is None or (event.step is not Step.SIGNAL and record.current_step is not event.step):
             return []
         record.awaits_listing = True
+        record.failures = 1 if record.failure is None else record.failures + 1
+        record.failure = event
         if event.step is Step.SIGNAL:
             record.stop = Stop.NOT_REQUESTED
         else:
@@ -373,6 +378,8 @@ class Machine:
                 self._adopt(self._strays.pop(stray.task_id), self._context.network_generation)
                 due.append(stray.task_id)
             plan(record, self._context)
+            if not record.is_trying:
+                record.failure = None
             self._awaiting_data.discard(task_id)
             if record.awaits_its_data:
                 self._awaiting_data.add(task_id)

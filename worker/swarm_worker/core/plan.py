@@ -39,6 +39,7 @@ from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
+NETWORK_FAILS = "waiting for its network: "
 KILL_RETRY_S = 10.0
 DRAIN_S = 1.0  # for requests that are under way, and for clients that have just looked the task up
 
@@ -119,7 +120,7 @@ def _missing_network(record: TaskRecord, context: NodeContext) -> str:
         if attachment.network_id not in context.ready_networks:
             problems = context.network_problems  # "": of the whole node
             problem = problems.get(attachment.network_id) or problems.get("")
-            return f"waiting for its network: {problem}" if problem else "waiting for its network"
+            return NETWORK_FAILS + problem if problem else "waiting for its network"
     return ""
 
 

@@ -12,7 +12,7 @@ from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
 from swarm_worker.core.effects import Effect, Report, StartTimer
-from swarm_worker.core.events import AnonymousVolume, Container, Health, Phase, Step
+from swarm_worker.core.events import AnonymousVolume, Container, Health, Phase, Step, StepDeferred, StepRefused
 
 
 class Stop(Enum):
@@ -67,6 +67,8 @@ class TaskRecord:
     stop: Stop = Stop.NOT_REQUESTED
     post_start: PostStart = PostStart.NOT_REQUESTED
     awaits_listing: bool = False  # a step failed or got no answer: the next list of containers tells the truth
+    failure: StepDeferred | StepRefused | None = None  # the latest one of a step that is being tried again
+    failures: int = 0  # in a row
     half_made: bool = False  # a container that an earlier process did not finish: remove it and create another
     has_user: bool = False  # of a one-off task: its user is connected
     started: bool = False  # a start was requested: there will be no second container
@@ -108,6 +110,11 @@ class TaskRecord:
         return self.container is not None and self.container.phase is Phase.RUNNING
 
     @property
+    def is_trying(self) -> bool:
+        """Whether a step or a stop is under way, or is about to be repeated."""
+        return bool(self.current_step) or self.awaits_listing or (self.running and self.stop is not Stop.NOT_REQUESTED)
+
+    @property
     def awaits_its_data(self) -> bool:
         """Whether it is due to start and writes data, so that its start depends on the node's other containers."""
         if self.follows_runs:
@@ -141,6 +148,11 @@ class TaskRecord:
             return
         self.state, self.message, self.err, self.unhealthy = state, message, err, unhealthy
         self.report()
+
+    def note_success(self, step: Step) -> None:
+        """Forget the failures of a step that has now worked."""
+        if self.failure is not None and self.failure.step is step:
+            self.failure = None
 
     def note_volumes(self, volumes: tuple[AnonymousVolume, ...]) -> None:
         """Report what is new about its anonymous volumes. One that has had data is never empty again."""

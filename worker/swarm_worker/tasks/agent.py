@@ -25,6 +25,7 @@ from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_s
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
+from swarm_worker.core.stuck import StuckTasks
 from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.net.reconciler import Network, NetworkReconciler, OnProgrammed
 from swarm_worker.tasks.assignments_file import AssignmentsFile
@@ -35,7 +36,8 @@ from swarm_worker.tasks.runtime import Runtime, RuntimeEvent
 RESYNC_DELAY_S = 1.0
 SAVE_DELAY_S = 0.5  # assignments often change many times in a row
 DESCRIBE_INTERVAL_S = 60.0
-PROBLEM_DELAY_S = 10.0  # the managers learn of a problem with networks when it was not repaired by then
+STUCK_POLL_S = 2.0
+PROBLEM_DELAY_S = 10.0  # the managers learn of a problem with networks or tasks when it was not repaired by then
 
 log = structlog.get_logger(__name__)
 
@@ -95,6 +97,7 @@ class Agent:
         self._network_problems: list[str] = []
         self._network_condition = network.condition  # as in the description
         self._proxy_problem = ""
+        self._stuck_tasks: dict[str, str] = {}
         self._describes_soon = False
         self._resyncing = False
         self._unsaved = asyncio.Event()
@@ -147,6 +150,7 @@ class Agent:
                 group.create_task(self._reconciler.run(), name="networks")
                 group.create_task(self._save_loop(), name="save")
                 group.create_task(self._describe_loop(), name="describe")
+                group.create_task(self._report_stuck_tasks(), name="stuck")
         finally:
             self._runtime.close()
             for task in self._background:
@@ -344,6 +348,16 @@ class Agent:
             await asyncio.sleep(DESCRIBE_INTERVAL_S)
             await self.describe()
 
+    async def _report_stuck_tasks(self) -> None:
+        stuck = StuckTasks(PROBLEM_DELAY_S)
+        while True:
+            await asyncio.sleep(STUCK_POLL_S)
+            found = stuck.update(time.monotonic(), self.records if self.engine_up else ())
+            is_news = found.keys() != self._stuck_tasks.keys()  # an error's text may differ each time
+            self._stuck_tasks = found
+            if is_news:
+                await self.describe()
+
     async def _describe_soon(self) -> None:
         await asyncio.sleep(PROBLEM_DELAY_S)
         self._describes_soon = False
@@ -361,6 +375,7 @@ class Agent:
         description.network_problems.extend(_without_engine_error(description.engine_error, self._network_problems))
         description.web_problem = self._web_problem()
         description.proxy_problem = self._proxy_problem
+        description.stuck_tasks.update(self._stuck_tasks)
         if _is_about_the_same(description.disk, self.description.disk):
             description.disk.CopyFrom(self.description.disk)
         if description != self.description:

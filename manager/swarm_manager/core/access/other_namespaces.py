@@ -91,6 +91,7 @@ class _Filter:
 
     def _filter_machine(self, machine: NodeDescription) -> None:
         if not self._allowed.may_all("get", SERVICE.noun):
+            machine.stuck_tasks.clear()  # the overview shows users their own
             _keep(machine.images, lambda image: not self._own_images.isdisjoint(image_keys(image)))
             for image in machine.images:
                 image.names[:] = own_names(image.names, self._own_images)

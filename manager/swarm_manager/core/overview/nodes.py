@@ -1,6 +1,9 @@
 """The row of a node, and what is wrong with it."""
 
-from swarm_api.kinds import NODE
+from collections.abc import Iterator
+
+from swarm_api.defaults import MAX_PROBLEMS
+from swarm_api.kinds import NODE, SERVICE
 from swarm_api.naming import node_name
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node
@@ -15,7 +18,7 @@ from swarm_api.overview_pb2 import (
     Problem,
 )
 from swarm_api.spec.web import web_url
-from swarm_api.states import has_left, is_rebooting, is_restarting
+from swarm_api.states import has_engine, has_left, is_rebooting, is_restarting
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     NODE_AVAILABILITY_MAINTENANCE,
@@ -28,6 +31,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.overview.managers import Managers
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+from swarm_manager.core.overview.tasks import shown_name
 from swarm_manager.core.state.snapshot import View
 
 _AT_REST = {
@@ -66,6 +70,28 @@ def node_problems(node: Node) -> list[Finding]:
         return []
     problem.node_id = node.id
     return [found(problem, Scope(NODE.noun, node_name(node)))]
+
+
+def stuck_problems(view: View) -> Iterator[Finding]:
+    """Yield what nodes keep trying in vain. An engine's error may quote a spec, so it is for those who see that."""
+    for node in filter(has_engine, view.nodes.values()):
+        name = node_name(node)
+        for task_id, failure in sorted(node.description.stuck_tasks.items())[:MAX_PROBLEMS]:
+            task = view.tasks_on_node(node.id).get(task_id)
+            problem = Problem(
+                kind="task_stuck",
+                severity=SEVERITY_WARNING,
+                title=f"{'A former task' if task is None else shown_name(view, task)} is stuck on {name}",
+                reason=sentence(f"The node {failure}"),
+                remedy=Remedy(
+                    action=f"Remove the cause on {name}; the node keeps trying.",
+                    cli=f"run 'swarm-cli doctor --node {name}'",
+                    rpc="CheckNodes",
+                    target=name,
+                ),
+            )
+            service = "" if task is None else task.service_annotations.name
+            yield found(problem, Scope(SERVICE.noun, service), f"{node.id}/{task_id}")
 
 
 def _judgement(node: Node, managers: Managers, warning: str) -> Judgement:

@@ -22,7 +22,7 @@ from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.overview.floating import floating_problems
 from swarm_manager.core.overview.managers import Managers, cluster_row, manager_problems
-from swarm_manager.core.overview.nodes import node_problems, node_row
+from swarm_manager.core.overview.nodes import node_problems, node_row, stuck_problems
 from swarm_manager.core.overview.problems import Finding, Scope, found, worst_first
 from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.service_problems import rollback_news_ends_ns, service_problems
@@ -101,6 +101,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
         warnings = [
             *manager_problems(view, managers),
             *floating_problems(view),
+            *stuck_problems(view),
             *cluster_problems(view, managers, now_ns + wall_ahead_ns),
             *service_warnings(view, now_ns),
             *route_problems(view, now_ns),
@@ -142,6 +143,7 @@ def _standing(view: View, node_id: str) -> tuple[object, ...]:
         machine.platform,
         machine.engine,
         list(machine.network_problems),
+        dict(machine.stuck_tasks),
         view.facts[node_id].refusal,
     )
 
