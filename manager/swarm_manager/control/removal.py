@@ -56,7 +56,9 @@ class RemovalRpcs(ServicerBase):
                 if request.node:
                     response.warnings.extend(delete_copy(view, changes, volume, request.node, force=request.force))
                 else:
-                    response.warnings.extend(delete_volume(view, changes, volume, force=request.force))
+                    response.warnings.extend(
+                        delete_volume(view, changes, volume, force=request.force, defer=request.defer)
+                    )
                 if request.dry_run:
                     response.effects.extend(deletion_effects(view, volume, request.node))
             return response

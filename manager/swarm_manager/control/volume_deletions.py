@@ -6,6 +6,7 @@ from shlex import quote
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder, is_wanted
@@ -33,6 +34,7 @@ def delete_volume(
     volume: Volume,
     *,
     force: bool = False,
+    defer: bool = False,
     removed_services: Collection[str] = (),
 ) -> list[str]:
     """Record the removal and return warnings.  `removed_services` are those that the same commit removes."""
@@ -46,6 +48,9 @@ def delete_volume(
     if not is_folder(volume):
         users = _users(view, volume, node_ids or view.nodes, removed_services)
         refuse_users(view, volume, users, _only_the_lost_copy(view, volume))
+    if defer and not force and _may_defer(view, volume, node_ids):
+        changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, defers=True)))
+        return []
     if not force:
         _refuse_unreachable_copies(view, volume, node_ids, _safer_ways(view, volume, removed_services))
     if is_folder(volume) or not node_ids:  # a folder belongs to the machine, so it is only forgotten
@@ -109,6 +114,14 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
     services = (service for service in visible(view, SERVICE) if not service.pending_delete)
     if users := sorted(name_of(service) for service in services if mounted_by(specs_in_use(service))(name)):
         yield f"It is still mounted by {', '.join(users)}, whose next tasks may start with an empty volume."
+
+
+def _may_defer(view: View, volume: Volume, node_ids: Collection[str]) -> bool:
+    """Say whether nodes can delete their copies later. Not while anything mounts the volume: it would start empty."""
+    if cluster_version(view.cluster) < Release(0, 4) or is_folder(volume) or volume.leftovers or not node_ids:
+        return False
+    tasks = (task for node_id in node_ids for task in holders(view, volume, node_id))
+    return not is_made_again(view, volume) and not any(map(is_wanted, tasks))
 
 
 def _marked(volume: Volume, removal: Volume.Removal) -> Volume:

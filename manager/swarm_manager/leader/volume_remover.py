@@ -14,7 +14,16 @@ from swarm_api.node_volumes_pb2 import EraseVolumeRequest, EraseVolumeResponse
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.orchestrate.volume_removal import clear_node, give_up, holders, skip_node, successor
+from swarm_manager.core.orchestrate.volume_removal import (
+    as_on_nodes,
+    clear_node,
+    give_up,
+    has_newer_data,
+    holders,
+    set_aside,
+    skip_node,
+    successor,
+)
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, UnavailableError
@@ -54,6 +63,10 @@ class VolumeRemover:
         node = view.name_of_node(node_id)
         if node_id not in view.nodes or (removal.force and view.node_is_gone(node_id)):
             await self._change(partial(skip_node, view, node_id=node_id))
+        elif has_newer_data(view, volume, node_id):
+            await self._change(partial(clear_node, node_id=node_id))
+        elif view.node_is_gone(node_id) and removal.defers:
+            await self._free_name(volume)
         elif view.node_is_gone(node_id):
             only = f"--node {node} " if removal.keeps_volume else ""
             remedy = Remedy(
@@ -61,11 +74,14 @@ class VolumeRemover:
                 cli=f"wait, or leave that copy on its disk with 'swarm-cli volume rm --force {only}{name_of(volume)}'",
             )
             raise _NotYetError(f"Node {node}, which has data of it, is down", remedy)
-        elif any(map(is_live, holders(view, volume, node_id))):
+        elif any(map(is_live, holders(view, as_on_nodes(volume), node_id))):
             raise _NotYetError(f"Its tasks on {node} have yet to stop.")
         elif not removal.begun:
             # A plan that did not know of the removal may be on its way. After this commit its tasks are seen above.
             await self._change(_begin)
+        elif removal.former_name:  # there is no volume to go back to: a copy that another program holds is left to it
+            await self._erase(volume, node_id)
+            await self._change(partial(clear_node, node_id=node_id))
         elif container := await self._erase(volume, node_id):
             held_by = short_id(container)
             why = (
@@ -75,13 +91,19 @@ class VolumeRemover:
         else:
             await self._change(partial(clear_node, node_id=node_id))
 
+    async def _free_name(self, volume: Volume) -> None:
+        changes = ChangeSetBuilder()
+        changes.delete(volume)
+        changes.create(set_aside(volume, new_id()))
+        await self._store.propose(changes.change_set, self._term)
+
     async def _erase(self, volume: Volume, node_id: str) -> str:
         """Have a node delete its copy. Return the id of a container that prevents this, if any."""
         view = await self._store.read()  # another leader may have finished, and the name have new data
-        if self._volume() is None:
+        if self._volume() is None or has_newer_data(view, volume, node_id):
             raise UnavailableError("The removal has ended.")
         request = EraseVolumeRequest(
-            volume=name_of(volume), keep_folder=not (volume.data or volume.removal.keeps_volume)
+            volume=name_of(as_on_nodes(volume)), keep_folder=not (volume.data or volume.removal.keeps_volume)
         )
         node = NodeLine(view, self._nodes, node_id, _CALL_TIMEOUT_S)
         erased = await node.ask("EraseVolume", request, EraseVolumeResponse)

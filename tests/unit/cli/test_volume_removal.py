@@ -3,14 +3,17 @@
 from pathlib import Path
 
 import pytest
+from swarm_api.control_pb2 import DeleteVolumesRequest
 from swarm_api.kinds import VOLUME
 from swarm_api.naming import STACK_LABEL, TASK_ID_LABEL
 from swarm_api.objects_pb2 import Restoration
 from swarm_api.releases import Release
 from swarm_api.store_pb2 import ChangeSet
+from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_manager.core.access.changes import Need, needs
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.leader.volume_remover import VolumeRemover
+from swarm_manager.rpc.auth import LOCAL_ADMIN
 
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_volume_data import archive, files, nodes  # noqa: F401 - a fixture
@@ -87,6 +90,33 @@ def test_down_keeps_a_volume_whose_node_is_down(cluster: ServedCluster, swarm: R
     assert (done.code, "volume rm --force db" in done.err, len(cluster.snapshot.services)) == (1, True, 0)
     assert swarm("volume", "rm", "--force", "db").code == 0
     assert not cluster.snapshot.volumes
+
+
+@pytest.mark.parametrize("is_restored_there", [False, True])
+def test_a_deferred_deletion_frees_the_name_and_takes_only_the_old_data(cluster, swarm, nodes, is_restored_there):
+    cluster.lose_node("n2")
+    assert swarm("down").code == 0
+    request = DeleteVolumesRequest(volumes=["db"], defer=True).SerializeToString()
+    in_background(cluster.door.handle(LOCAL_ADMIN, "/swarm.v1.Control/DeleteVolumes", request)).result(60)
+    next(iter(cluster.removers.values())).result(60)
+    assert "being deleted" in swarm("volume", "ls").out
+    assert swarm("up", "-d").code == 0
+    (task,) = cluster.running("shop_db")
+    place = cluster.snapshot.name_of_node(task.node_id)
+    (nodes[place].create("db") / "new").touch()
+    kept, returned = {place: ["new"]}, cluster.node("n2")
+    if is_restored_there:
+        later = cluster.get(VOLUME, "db")
+        later.data.add(node_id=returned.id)
+        cluster.put(later)
+        kept["n2"] = ["old"]
+
+    cluster.core.cut_off.clear()
+    returned.status.state = NODE_STATE_READY
+    cluster.put(returned)
+    cluster.freeze_node("n2", frozen=False)
+    list(cluster.removers.values())[-1].result(60)
+    assert (files(nodes), len(cluster.snapshot.volumes), cluster.running("shop_db")) == (kept, 1, [task])
 
 
 def test_another_programs_container_keeps_the_volume(

@@ -10,6 +10,7 @@ from functools import cached_property
 from swarm_api.kinds import VOLUME, is_removed
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.written_data import common_data, describe_data, written_data
+from swarm_api.states import has_engine
 
 from swarm_manager.core.orchestrate.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -28,11 +29,23 @@ class DataWaits:
             return ""
         for name in sorted(volumes_of(self._view, task)):
             volume = self._view.named(VOLUME, name)
-            if volume is not None and is_removed(volume) and not volume.removal.keeps_volume:
+            is_deleted = volume is not None and is_removed(volume) and not volume.removal.keeps_volume
+            if is_deleted or name in self._on_returned_nodes:
                 return f"Waits until the old data of the volume {name} are deleted; see 'swarm-cli volume ls'."
         if data := common_data(written_data(task.spec), self._written_by_removed_services):
             return f"Waits for a removed service to stop writing {describe_data(data)}."
         return ""
+
+    @cached_property
+    def _on_returned_nodes(self) -> set[str]:
+        """The names under which a node that could get tasks still has the data of a deleted volume."""
+        nodes = self._view.nodes
+        removals = (volume.removal for volume in self._view.volumes.values() if volume.removal.former_name)
+        return {
+            removal.former_name
+            for removal in removals
+            if any(has_engine(nodes[node_id]) for node_id in removal.node_ids if node_id in nodes)
+        }
 
     @cached_property
     def _written_by_removed_services(self) -> set[str]:

@@ -8,9 +8,13 @@ Theory of operation
 
     A container that is not a task would hold up the removal for an unknown time, and the data would vanish whenever
     it goes.  So the removal is given up, as Docker refuses it.
+
+    A removal that `defers` frees the name when only nodes that are down are left: a record of another name takes over
+    their copies.  A new volume can then begin elsewhere.  When such a node returns, new tasks wait for its deletion.
 """
 
-from swarm_api.kinds import name_of
+from swarm_api.ids import short_id
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.stack_parts import mounted_by
@@ -21,7 +25,7 @@ from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, is_usable, note_given_up
-from swarm_manager.core.schedule.volumes import local_volumes
+from swarm_manager.core.schedule.volumes import closed_nodes, local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 
@@ -91,6 +95,29 @@ def successor(view: View, deleted: Volume, new_id: str) -> Volume | None:
     volume = Volume(id=new_id, given_up_node_ids=deleted.given_up_node_ids)
     volume.spec.annotations.CopyFrom(deleted.spec.annotations)
     return volume
+
+
+def set_aside(volume: Volume, new_id: str) -> Volume:
+    """Return the record that goes on with a deferred removal under another name."""
+    removal = Volume.Removal(id=new_id, node_ids=volume.removal.node_ids, former_name=name_of(volume))
+    rest = Volume(id=new_id, removal=removal)
+    rest.spec.annotations.name = f"{name_of(volume)}.deleted-{short_id(new_id)}"
+    for copy in volume.data:
+        rest.data.add(node_id=copy.node_id, created_at=copy.created_at)
+    return rest
+
+
+def as_on_nodes(volume: Volume) -> Volume:
+    """Return the volume under the name that engines and tasks know."""
+    named = copy_of(volume)
+    named.spec.annotations.name = volume.removal.former_name or name_of(volume)
+    return named
+
+
+def has_newer_data(view: View, volume: Volume, node_id: str) -> bool:
+    """Say whether a later volume of the former name has got this node, as by a restore or a move."""
+    later = view.named(VOLUME, volume.removal.former_name)
+    return later is not None and (copy_on(later, node_id) is not None or node_id in closed_nodes(later))
 
 
 def drop_copy(volume: Volume, node_id: str) -> None:

@@ -1,6 +1,7 @@
 """Volumes: list, inspect, create, remove."""
 
 import asyncio
+import time
 from http import HTTPStatus
 
 import grpc
@@ -22,6 +23,7 @@ from swarm_manager.rpc.status import StatusError
 routes = Routes()
 
 _REMOVAL_POLL_S = 0.1
+_HELD_UP_S = 60.0
 
 
 async def _find(call: Call, name: str) -> Volume | None:
@@ -39,7 +41,7 @@ async def list_volumes(call: Call) -> Response:
     """List the volumes that pass the filters."""
     filters, listed = call.filters(*FILTERS), await call.ask(CONTROL.ListVolumes, ListRequest())
     unused = set(listed.unused_ids)
-    volumes = (volume for volume in listed.volumes if not is_folder(volume))
+    volumes = (volume for volume in listed.volumes if not is_folder(volume) and not volume.removal.former_name)
     chosen = [volume_json(volume) for volume in volumes if passes(volume, filters, is_unused=volume.id in unused)]
     return json_answer({"Volumes": chosen, "Warnings": None})
 
@@ -67,7 +69,10 @@ async def create_volume(call: Call) -> Response:
     return json_answer(volume_json(volume), HTTPStatus.CREATED)
 
 
-@routes.delete("/volumes/{name}", differs="Deletes the data on all nodes, and is refused while one of them is down.")
+@routes.delete(
+    "/volumes/{name}",
+    differs="Deletes the data on all nodes. While one is down, it needs `force`; that node follows when it returns.",
+)
 async def remove_volume(call: Call) -> Response:
     """Delete a volume, and wait until it is gone."""
     name = call.path("name")
@@ -76,9 +81,12 @@ async def remove_volume(call: Call) -> Response:
         if call.flag("force"):
             return empty_answer()
         raise _no_such_volume(name)
-    await call.ask(CONTROL.DeleteVolumes, DeleteVolumesRequest(volumes=[volume.id]))
+    await call.ask(CONTROL.DeleteVolumes, DeleteVolumesRequest(volumes=[volume.id], defer=call.flag("force")))
+    give_up_s = time.monotonic() + _HELD_UP_S
     while (left := await _find(call, name)) is not None and left.id == volume.id:
         if not left.HasField("removal"):
             raise RefusedError(left.removal_error)
+        if left.removal.message and time.monotonic() > give_up_s:
+            raise RefusedError(f"Volume {name_of(left)} will be deleted, but is not yet. {left.removal.message}")
         await asyncio.sleep(_REMOVAL_POLL_S)
     return empty_answer()
