@@ -4,11 +4,13 @@
 #   swarm-cli service scale rnn_worker=9                   nginx follows by itself
 #
 # An image that no node has is built from its folder, on a node. `swarm-cli up --build` builds them all again.
+# Under `docker compose`, only containers with `restart` leave a lost node by themselves.
 
 services:
   front:
     image: rnn-front:1
     build: front
+    restart: unless-stopped
     ports:
       - "8080:80"
     x-routes:
@@ -28,6 +30,7 @@ services:
   worker:
     image: rnn-worker:1
     build: worker
+    restart: unless-stopped
     environment:
       REDIS_HOST: redis
       # The node fills it in, so that answers name the machine they come from.
@@ -47,6 +50,7 @@ services:
   redis:
     image: rnn-redis:1
     build: redis
+    restart: unless-stopped
     networks:
       - rnn
     healthcheck:

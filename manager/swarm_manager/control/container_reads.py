@@ -3,6 +3,7 @@
 Any manager serves a wait from its own state, as it does a watch, so that `docker run` outlasts an election.
 """
 
+import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 
 from swarm_api.ids import hex_id
@@ -21,7 +22,16 @@ from swarm_api.states import is_standalone
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.recent_exits import recently_exited
 from swarm_manager.core.access.container_names import docker_name
-from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, describe, is_settled, obstacle
+from swarm_manager.core.orchestrate.container_states import (
+    ACTIVE,
+    Owner,
+    describe,
+    is_deferred,
+    is_settled,
+    lasting_failure,
+    obstacle,
+    waits_for_node,
+)
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
@@ -30,6 +40,9 @@ from swarm_manager.store.interface import Batch
 from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
 
 _SHOWN = 200  # characters of a name that was not found
+#: How long a wait bears with a node that is down or failing. That may pass; and compose gives up all its other starts
+#: at the first error, so they get this time.
+PATIENCE_S = 10.0
 
 
 class ContainerReadRpcs(ServicerBase):
@@ -63,7 +76,12 @@ class ContainerReadRpcs(ServicerBase):
         first, latest = describe(view, owner), describe(view, owner)
         yield first
         contact, commits = LeaderContact(self._store), self._store.follow(view.index, idle_s=POLL_INTERVAL_S)
+        unhindered_s = time.monotonic()
         while not _is_met(view, request.until, first, latest):
+            if not (hindrance := _hindrance(view, request.until, latest)):
+                unhindered_s = time.monotonic()
+            elif time.monotonic() - unhindered_s >= PATIENCE_S:
+                raise RefusedError(f"Container {latest.name}: {hindrance}")
             fresh = await anext(commits)
             contact.check(has_news=bool(fresh))
             view = self._store.snapshot
@@ -124,10 +142,26 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
     return owner.id in deleted
 
 
+def _hindrance(view: View, until: int, now: ClusterContainer) -> str:
+    """Return what holds up a request that stays in force, or an empty text."""
+    if until != WaitContainerRequest.UNTIL_SETTLED:
+        return ""
+    if now.service.run.number and waits_for_node(view, now.task):
+        reason = obstacle(view, now.service, now.task)
+        if reason and not now.task.node_id:
+            return f"it does not run, and starts as soon as it can. {reason}"
+        return reason
+    return lasting_failure(view, now.task)
+
+
 def _is_met(view: View, until: int, first: ClusterContainer, now: ClusterContainer) -> bool:
     """Say whether the wait is over; raise RefusedError if it cannot succeed."""
     run, first_run = now.task.status.container.run, first.task.status.container.run
     if until == WaitContainerRequest.UNTIL_SETTLED:
+        if is_deferred(view, now.service, now.task):
+            return True
+        if _hindrance(view, until, now) and waits_for_node(view, now.task):
+            return False
         if reason := obstacle(view, now.service, now.task):
             raise RefusedError(f"Container {now.name}: {reason}")
         return not now.HasField("service") or is_settled(now.service, now.task)

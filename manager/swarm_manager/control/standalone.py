@@ -32,8 +32,8 @@ from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.backups.renamed_containers import renamed_records
-from swarm_manager.core.orchestrate.standalone import is_drained, is_over, task_of
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.orchestrate.standalone import is_away, is_drained, is_over, task_of
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
 from swarm_manager.rpc.auth import caller_name
@@ -153,12 +153,13 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
     run = WantedRun(number=service.run.number, stop_signal=request.stop_signal)
     if request.HasField("stop_grace_period"):
         run.stop_grace_period.CopyFrom(with_grace(service, request.stop_grace_period).stop_grace_period)
+    task = task_of(view, service)
+    is_dead = task is not None and is_away(view, task)
     if request.action == request.ACTION_STOP:
-        task = task_of(view, service)
         if run.number and not service.pending_delete and (task is None or not is_over(service, task)):
             run.stopped = True
             service.run.CopyFrom(run)
-    elif request.action == request.ACTION_RESTART or not _is_started(view, service):
+    elif request.action == request.ACTION_RESTART or is_dead or not _is_started(view, service):
         _refuse_unfit_place(view, service)
         if is_at_rest(service):
             _refuse_ports_of_others(view, service)
@@ -168,15 +169,10 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
         ports = allocated_ports(view, service)  # in this commit, so that only one of two starts gets a port
         del service.endpoint.ports[:]
         service.endpoint.ports.extend(ports)
-    elif (task := task_of(view, service)) is not None and is_assigned(task) and view.node_is_gone(task.node_id):
-        raise RefusedError(
-            f"Container {name_of(service)} is on the node {view.name_of_node(task.node_id)}, which is down; wait for "
-            "the node, or remove the container by force and create it again."
-        )
 
 
 def _refuse_unfit_place(view: View, service: Service) -> None:
-    if (task := task_of(view, service)) is None:
+    if (task := task_of(view, service)) is None or is_away(view, task):
         return
     if is_drained(view, task):
         raise RefusedError(

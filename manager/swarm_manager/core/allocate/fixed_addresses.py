@@ -123,11 +123,16 @@ def take_over(txn: PlanningTransaction, network: Network, address: str) -> bool:
     if is_lost:  # its end will not be reported, and other nodes no longer send to it
         if holder.desired_state < TASK_STATE_SHUTDOWN:
             txn.set_desired(holder, TASK_STATE_SHUTDOWN)
-        detached = copy_of(txn.tasks[holder.id])
-        detached.ClearField("networks")
-        detached.networks.extend(joined for joined in holder.networks if joined.network_id != network.id)
-        txn.put(OBJECT_KIND_TASK, detached)
+        detach(txn, txn.tasks[holder.id], network.id)
     return is_lost
+
+
+def detach(txn: PlanningTransaction, task: Task, network_id: str) -> None:
+    """Free the address that a task has in a network, without waiting for its node."""
+    detached = copy_of(task)
+    detached.ClearField("networks")
+    detached.networks.extend(joined for joined in task.networks if joined.network_id != network_id)
+    txn.put(OBJECT_KIND_TASK, detached)
 
 
 def dual_stack(network: Network) -> DualStack:

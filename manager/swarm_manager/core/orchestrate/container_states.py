@@ -10,7 +10,9 @@ from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.access.container_names import docker_name
-from swarm_manager.core.orchestrate.standalone import task_of
+from swarm_manager.core.orchestrate.standalone import is_away, needs_another_node, task_of
+from swarm_manager.core.schedule.folders import folder_copies
+from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -81,7 +83,9 @@ def obstacle(view: View, service: Service, task: Task) -> str:
         return ""
     if run.update_error and is_settled(service, task):
         return run.update_error
-    if is_live(task) and is_assigned(task) and view.node_is_gone(task.node_id) and not is_settled(service, task):
+    if needs_another_node(view, service, task):  # the next plan tells whether there is one
+        return ""
+    if is_away(view, task) and not is_settled(service, task):
         return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
     return service.planning_error or ("" if _awaits_new_partner(view, task) else task.status.err)
 
@@ -95,3 +99,39 @@ def _awaits_new_partner(view: View, task: Task) -> bool:
     if coming is None or not is_standalone(coming) or not is_live(coming):
         return False
     return not coming.status.err and not view.node_is_gone(coming.node_id)
+
+
+def is_deferred(view: View, service: Service, task: Task) -> bool:
+    """Say whether nothing is to run, and the rest of what was asked can wait until a node takes the container."""
+    if service.pending_delete or not is_at_rest(service) or not task.id:
+        return False
+    if is_away(view, task):
+        return not needs_another_node(view, service, task)
+    if service.run.stopped:
+        return not is_assigned(task)
+    # One that removes itself is for a single command, which must not run long after its user has given up.
+    return waits_for_node(view, task) and not service.spec.task.standalone.auto_remove
+
+
+def waits_for_node(view: View, task: Task) -> bool:
+    """Say whether the task can go on only when a node that is down returns."""
+    if is_assigned(task):
+        return is_away(view, task)
+    if not task.status.err:
+        return False
+    node_ids = {node_id for _, nodes in nodes_with_data(view, task) for node_id in nodes}
+    for mount in task.spec.container.mounts:
+        node_ids.update(copy.node_id for _, copy in folder_copies(view, task, mount))
+    return task.stands_in or any(view.node_is_gone(node_id) for node_id in node_ids if node_id in view.nodes)
+
+
+def lasting_failure(view: View, task: Task) -> str:
+    """Return why the task's node, which is up and keeps trying, does not get on with it; empty if nothing says so."""
+    if view.node_is_gone(task.node_id):
+        return ""
+    machine, node = view.nodes[task.node_id].description, view.name_of_node(task.node_id)
+    if machine.engine_error:
+        return f"its node {node} will do it when its engine is back: {machine.engine_error}"
+    if failure := machine.stuck_tasks.get(task.id):
+        return f"its node {node} keeps trying, but {failure}"
+    return ""

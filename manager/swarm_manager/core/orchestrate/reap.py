@@ -12,6 +12,8 @@ from swarm_api.objects_pb2 import (
     Service,
     Task,
 )
+from swarm_api.spec.networks import ipv4_config
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
     TASK_STATE_REMOVE,
@@ -21,6 +23,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.allocator import allocate_network
+from swarm_manager.core.allocate.fixed_addresses import detach
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.restart import history_needed
@@ -107,6 +110,8 @@ def reap_networks(txn: PlanningTransaction, leaving: Collection[str]) -> None:
     is_subnet_free = False
     for network_id in sorted(leaving):
         network = txn.networks[network_id]
+        if ipv4_config(network.spec).subnet:
+            _detach_lost_containers(txn, network_id)
         if txn.tasks_in_network(network_id) or txn.services_in_network(network_id):
             continue
         if not network.gateways or _is_released(txn, network):
@@ -115,6 +120,13 @@ def reap_networks(txn: PlanningTransaction, leaving: Collection[str]) -> None:
     for network in list(txn.networks.values()) if is_subnet_free else ():
         if not network.subnet:
             allocate_network(txn, network)
+
+
+def _detach_lost_containers(txn: PlanningTransaction, network_id: str) -> None:
+    """Take out the containers that were given up on nodes that are down: the next `up` asks for the same subnet."""
+    for task in list(txn.tasks_in_network(network_id).values()):
+        if is_standalone(task) and not is_wanted(task) and txn.node_is_gone(task.node_id):
+            detach(txn, task, network_id)
 
 
 def vacate_subnets(txn: PlanningTransaction, service: Service) -> None:

@@ -7,12 +7,21 @@ Theory of operation
 
     The task is replaced only if its restart policy wants it to run and its node cannot have it, if its volumes move,
     or if a user starts a container that its node has lost.  Without a restart policy, a drain stops it.
+
+    A node that is down holds up no request.  It carries out a stop or a removal when it returns.  A start gets a
+    stand-in (`outages`), so it happens on another node, or on this one if that returns before another one fits.
 """
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
-from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.objects_pb2 import RunStatus, Service, Task, Volume
 from swarm_api.states import has_ended, is_at_rest
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    TASK_STATE_ORPHANED,
+    TASK_STATE_READY,
+    TASK_STATE_SHUTDOWN,
+    RestartPolicy,
+)
 
 from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_service
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
@@ -49,6 +58,19 @@ def is_drained(view: View, task: Task) -> bool:
     """Say whether the task is on a node where nothing may run."""
     node = view.nodes.get(task.node_id)
     return is_live(task) and node is not None and node.spec.availability == NODE_AVAILABILITY_DRAIN
+
+
+def is_away(view: View, task: Task) -> bool:
+    """Say whether the task is on a node that is down."""
+    return is_live(task) and is_assigned(task) and view.node_is_gone(task.node_id)
+
+
+def needs_another_node(view: View, service: Service, task: Task) -> bool:
+    """Say whether a node that is down, and not expected back, has yet to create or start the container."""
+    if service.run.stopped or not is_away(view, task):
+        return False
+    is_due = task.status.state < TASK_STATE_READY or task.status.container.run.number < service.run.number
+    return is_due and NodeRules(service).verdict(view, task) is Stay.LOST
 
 
 def _is_kept_running(service: Service) -> bool:
@@ -92,6 +114,8 @@ def _note_end(txn: PlanningTransaction, service: Service) -> Service:
 def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
     changed = copy_of(task)
     changed.run.CopyFrom(service.run)
+    if service.run.stopped and is_away(txn, task) and task.status.container.run.phase == RunStatus.PHASE_RUNNING:
+        changed.status.container.run.stop_deferred = True
     if task.spec_version != service.spec_version and not service.pending_delete:
         _take_spec(txn, service, changed)
     if not claim_addresses(txn, changed) and not is_at_rest(changed):  # another container is still stopping
@@ -127,6 +151,8 @@ def _take_spec(txn: PlanningTransaction, service: Service, task: Task) -> None:
 def _keep_task(reconciler: ServiceReconciler) -> None:
     txn, service = reconciler.txn, reconciler.service
     slot, rules = reconciler.slot(_SLOT), NodeRules(service)
+    if service.run.stopped:
+        _withdraw_stand_in(reconciler, slot)
     task = slot.newest()
     if task is None:
         reconciler.create(slot)
@@ -134,10 +160,26 @@ def _keep_task(reconciler: ServiceReconciler) -> None:
         reconciler.create(slot, replaces=reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN))
     elif _is_kept_running(service) or len(slot.wanted()) > 1 or rules.verdict(txn, task) is Stay.MUST_STOP:
         heal(reconciler, slot, rules, lambda _: False)
+    elif needs_another_node(txn, service, task):
+        _leave_lost_node(reconciler, slot, task)
     elif is_live(task) and is_assigned(task) and task.node_id not in txn.nodes:
         reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
     finish_replacement(reconciler, slot)
     reap_slot(reconciler, slot)
+
+
+def _leave_lost_node(reconciler: ServiceReconciler, slot: Slot, task: Task) -> None:
+    if task.status.state < TASK_STATE_READY:  # it has no files that would be worth going back to
+        reconciler.create(slot, replaces=reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN))
+    else:
+        reconciler.create(slot, replaces=task).stands_in = True
+
+
+def _withdraw_stand_in(reconciler: ServiceReconciler, slot: Slot) -> None:
+    """Leave a stopped container where its files are."""
+    for task in slot.wanted()[1:]:
+        if task.stands_in and not is_assigned(task):
+            reconciler.delete(slot, task)
 
 
 def _delete_anonymous_volumes(txn: PlanningTransaction, service: Service) -> None:

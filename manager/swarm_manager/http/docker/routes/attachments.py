@@ -2,18 +2,19 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import aclosing
+from functools import partial
 from http import HTTPStatus
 
-from swarm_api.client.log_merge import LogOptions
-from swarm_api.containers_pb2 import AttachRequest, AttachStart, LogSelection, ResizeTerminalRequest, TerminalSize
+import grpc
+from swarm_api.containers_pb2 import AttachRequest, AttachStart, ResizeTerminalRequest, TerminalSize
+from swarm_api.standalone_pb2 import ClusterContainer
 
 from swarm_manager.errors import ManagerError
-from swarm_manager.http.docker.answers import STDERR, STDOUT, Response, empty_answer
+from swarm_manager.http.docker.answers import Response, empty_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.containers import named_container
 from swarm_manager.http.docker.hijack import RawStream, hijack
-from swarm_manager.http.docker.logs import read_logs
+from swarm_manager.http.docker.lost_output import resume_output, send_log
 from swarm_manager.http.docker.processes import Inputs, OutputForm, refuse_paused, requested_size, require_running
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTAINERS
@@ -45,6 +46,8 @@ async def attach(call: Call) -> Response:
         streams_only=True,
     )
 
+    may_resume = container.HasField("service") and not start.stdin
+
     async def requests() -> AsyncIterator[AttachRequest]:
         yield AttachRequest(start=start)
         async for message in inputs.messages():
@@ -59,25 +62,38 @@ async def attach(call: Call) -> Response:
                     await stream.write(form.encode(output))
         except StatusError as error:
             await stream.write(form.notice(str(error)))
+            if may_resume and error.code is grpc.StatusCode.UNAVAILABLE:
+                await resume_output(call, stream, form, container)
+
+    async def talk_later(stream: RawStream, reason: str) -> None:
+        await stream.write(form.notice(f"There is no output until the container runs again. {reason}"))
+        await resume_output(call, stream, form, container)
 
     async with call.stream(CONTAINERS.Attach, requests()) as outputs:
-        await anext(outputs)
+        try:
+            await anext(outputs)
+        except StatusError as error:
+            if not may_resume or not _lacks_node(container, error):
+                raise
+            return await hijack(call, partial(talk_later, reason=str(error)), form.content_type(call))
         return await hijack(call, talk, form.content_type(call))
+
+
+def _lacks_node(container: ClusterContainer, error: StatusError) -> bool:
+    if error.code is grpc.StatusCode.FAILED_PRECONDITION:
+        return bool(container.task.status.waiting_for) or f"{container.node_name}, which is down" in str(error)
+    return error.code is grpc.StatusCode.UNAVAILABLE
 
 
 async def _replay(call: Call, task_id: str, form: OutputForm) -> Response:
     """Send only what the process has written so far."""
-    options = LogOptions(stdout=form.stdout, stderr=form.stderr, verbatim=True)
 
     async def talk(stream: RawStream) -> None:
         if not call.flag("logs"):
             return
         await asyncio.sleep(_AFTER_HEADERS_S)
         try:
-            async with aclosing(read_logs(call, LogSelection(tasks=[task_id]), options)) as batches:
-                async for lines in batches:
-                    parts = (form.marked(STDERR if line.is_stderr else STDOUT, line.text) for line in lines)
-                    await stream.write(b"".join(parts))
+            await send_log(call, stream, form, task_id)
         except (ManagerError, StatusError) as error:
             await stream.write(form.notice(str(error)))
 

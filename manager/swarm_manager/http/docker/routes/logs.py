@@ -12,11 +12,11 @@ from swarm_api.control_pb2 import GetRequest
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
 
-from swarm_manager.errors import BadRequestError, ManagerError
+from swarm_manager.errors import BadRequestError, ManagerError, RefusedError
 from swarm_manager.http.docker.answers import STDERR, STDOUT, SYSTEM_ERROR, Response, stream_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.containers import named_container
-from swarm_manager.http.docker.logs import read_logs
+from swarm_manager.http.docker.logs import NodeSilentError, read_logs
 from swarm_manager.http.docker.processes import OutputForm
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
@@ -28,12 +28,12 @@ routes = Routes()
 _AT_REST = (ClusterContainer.STATE_CREATED, ClusterContainer.STATE_EXITED)
 
 
-@routes.get("/containers/{id}/logs")
+@routes.get("/containers/{id}/logs", differs="While its node is down, the log is one line on stderr that says so.")
 async def container_logs(call: Call) -> Response:
     """Send a container's log. One that does not run is not waited for."""
     container = await named_container(call)
     options = _options(call, may_follow=container.state not in _AT_REST)
-    return await _send(call, LogSelection(tasks=[container.task.id]), options, container.task.spec)
+    return await _send(call, LogSelection(tasks=[container.task.id]), options, container.task.spec, container=container)
 
 
 @routes.get("/services/{id}/logs", differs="The lines of all tasks come in the order of their times.")
@@ -75,9 +75,17 @@ def _timestamp(unix_ns: int) -> Timestamp | None:
 
 
 async def _send(
-    call: Call, selection: LogSelection, options: LogOptions, spec: TaskSpec, service_id: str = ""
+    call: Call,
+    selection: LogSelection,
+    options: LogOptions,
+    spec: TaskSpec,
+    service_id: str = "",
+    container: ClusterContainer | None = None,
 ) -> Response:
-    """Send logs. With `service_id`, the details of a line say where it is from, as in Swarm mode."""
+    """Send logs. With `service_id`, the details of a line say where it is from, as in Swarm mode.
+
+    With `container`, a node that is away is no error: compose would drop the logs of all other containers.
+    """
     form = OutputForm(spec.container.tty, options.stdout, options.stderr)
     has_times = call.flag("timestamps")
 
@@ -86,6 +94,9 @@ async def _send(
         return form.marked(STDERR if line.is_stderr else STDOUT, line.at + b" " + text if has_times else text)
 
     async def chunks() -> AsyncGenerator[bytes]:
+        if container is not None and container.task.status.waiting_for:
+            yield form.notice(f"The log cannot be read: the container waits. {container.task.status.err}")
+            return
         has_begun = False
         try:
             async with aclosing(read_logs(call, selection, options)) as batches:
@@ -93,11 +104,19 @@ async def _send(
                     has_begun = True
                     yield b"".join(map(encode, lines))
         except (ManagerError, StatusError) as error:
+            if container is not None and _is_of_node(error, container):
+                yield form.notice(f"The log on {container.node_name} cannot be read. {error}")
+                return
             if not has_begun or form.is_terminal:
                 raise
             yield form.marked(SYSTEM_ERROR, f"Error grabbing logs: {error}\n".encode())
 
     return await stream_answer(call, chunks(), form.content_type(call))
+
+
+def _is_of_node(error: Exception, container: ClusterContainer) -> bool:
+    is_lost = isinstance(error, RefusedError) and container.state == ClusterContainer.STATE_DEAD
+    return is_lost or isinstance(error, NodeSilentError)
 
 
 def _with_origin(line: LogLine, service_id: str) -> bytes:

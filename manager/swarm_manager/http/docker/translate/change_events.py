@@ -17,7 +17,7 @@ from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_VOLUME, RunSt
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import TERMINAL, is_folder
 from swarm_api.text.event_text import describe
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, Mount
 
 from swarm_manager.http.docker.translate.events import event_json, object_event
 from swarm_manager.http.docker.translate.fields import Json
@@ -26,6 +26,7 @@ from swarm_manager.http.docker.translate.volumes import volume_json
 
 #: Networks in Docker's form, by the target that a spec has for them.
 Networks = Mapping[str, Json]
+_UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
 
 
 class _Event(NamedTuple):
@@ -55,7 +56,7 @@ def _of_network_or_volume(change: WatchEvent, at_ns: int) -> list[Json]:
         is_removed = change.action == WatchEvent.ACTION_REMOVE and not network.pending_delete
         if change.action == WatchEvent.ACTION_UPDATE:
             is_removed = network.pending_delete and not change.old_object.network.pending_delete
-    elif volume.id and not is_folder(volume):
+    elif volume.id and not is_folder(volume) and not volume.removal.former_name:
         event = ClusterEvent(kind=OBJECT_KIND_VOLUME, id=volume.id, name=name_of(volume))
         driver = volume_json(volume)["Driver"]
         is_removed = change.action == WatchEvent.ACTION_REMOVE
@@ -93,10 +94,13 @@ def _own(task: Task, action: str, more: Mapping[str, str] | None = None) -> _Eve
 
 
 def _runs(task: Task) -> bool:
-    return task.status.container.run.phase == RunStatus.PHASE_RUNNING and task.status.state not in TERMINAL
+    run = task.status.container.run
+    return run.phase == RunStatus.PHASE_RUNNING and not run.stop_deferred and task.status.state not in TERMINAL
 
 
 def _of_task(old: Task, new: Task, networks: Networks) -> Iterator[_Event]:
+    if new.desired_state == TASK_STATE_SHUTDOWN:  # the container goes on in another task, maybe since hours
+        return
     before, after = old.status.container, new.status.container
     has_started = after.run.started_at not in ("", before.run.started_at)
     last_act = max((act.number for act in before.run.acts), default=0)
@@ -150,6 +154,8 @@ def _end(ran: Task, ended: Task, networks: Networks, *, is_stop: bool) -> Iterat
     for mount in _volume_mounts(ran):
         yield _volume_event(ran, "unmount", mount, {})
     exit_code = status.run.last_exit_code if _runs(ended) else status.exit_code
+    if status.run.stop_deferred:
+        exit_code = _UNKNOWN_EXIT_CODE
     duration_s = _seconds_between(ran.status.container.run.started_at, status.run.finished_at)
     yield _own(ended, "die", {"exitCode": str(exit_code), "execDuration": str(duration_s)})
     if is_stop:
