@@ -91,7 +91,7 @@ async def _volumes(call: Call, containers: list[Json]) -> list[Json]:
     users = Counter(mount.get("Name") for container in containers for mount in container["Mounts"])
     volumes = []
     for volume in listed.volumes:
-        if not is_folder(volume):
+        if not is_folder(volume) and not volume.removal.former_name:
             size = sizes.get(name_of(volume), _UNKNOWN) if volume.data else 0
             count = max(users[name_of(volume)], int(volume.id not in unused))
             volumes.append(volume_json(volume) | {"UsageData": {"Size": size, "RefCount": count}})

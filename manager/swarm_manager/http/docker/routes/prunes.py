@@ -86,6 +86,8 @@ async def prune_volumes(call: Call) -> Response:
     def is_chosen(volume: Volume) -> bool:
         labels = volume_json(volume)["Labels"] or {}
         is_anonymous = volume.HasField("anonymous") or ANONYMOUS_LABEL in labels
+        if volume.HasField("removal"):  # it may wait for a node that is down
+            return False
         return volume.id in unused and (takes_named or is_anonymous) and filters.labels(labels)
 
     async def remove(volume: Volume) -> None:
