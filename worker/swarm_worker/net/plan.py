@@ -14,6 +14,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from typing import NamedTuple
 
 from swarm_api import naming
+from swarm_api.addresses import mac_of as mac_of
 from swarm_api.addresses import split_address
 from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
 from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
@@ -316,11 +317,6 @@ def make_plan(
 
 
 @lru_cache(maxsize=2**14)
-def mac_of(address: str) -> str:
-    """The MAC address of the container or gateway with this overlay address. Every node computes the same one."""
-    return "02:42:" + ":".join(f"{octet:02x}" for octet in IPv4Address(address).packed)
-
-
 def is_plain_name(name: str) -> bool:
     """Whether a plain container is found by this name. With a dot, a node could take a name of the outside world."""
     return _LABEL.fullmatch(name) is not None

@@ -6,8 +6,8 @@ from swarm_api.objects_pb2 import RunStatus, Service, Task
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.types_pb2 import Mount, PortConfig
 from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.translate.container_create import container_spec
 from swarm_manager.http.docker.translate.change_events import change_events
+from swarm_manager.http.docker.translate.container_create import container_spec
 from swarm_manager.http.docker.translate.containers import container_json
 from swarm_manager.http.docker.translate.fields import Fields
 
@@ -44,7 +44,9 @@ def test_settings_read_back():
 def test_the_image_fills_in_and_is_pinned():
     spec, _ = translated(Env=["A=1", "constraint:node==n2"])
     shown = inspected(spec)
-    assert (shown["Path"], shown["Config"]["Env"], shown["Image"]) == ("serve", ["A=1", "B=0"], IMAGE["Id"])
+    assert (shown["Path"], shown["Image"]) == ("serve", IMAGE["Id"])
+    assert shown["Config"]["Env"] == ["A=1", "constraint:node==n2", "B=0"]
+    assert spec.task.container.env == ["A=1"]
     assert len(spec.task.placement.constraints) == 1
 
 

@@ -18,8 +18,9 @@ from swarm_manager.http.docker.containers import (
 from swarm_manager.http.docker.routes.networks import named_network
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import STANDALONE
-from swarm_manager.http.docker.translate.container_config import read_resources, read_restart
+from swarm_manager.http.docker.translate.container_endpoints import notes_after_connect
 from swarm_manager.http.docker.translate.container_networks import attachment
+from swarm_manager.http.docker.translate.container_settings import update_request
 from swarm_manager.http.docker.translate.containers import spec_of
 from swarm_manager.rpc.status import StatusError
 
@@ -57,16 +58,9 @@ async def rename_container(call: Call) -> Response:
 async def update_container(call: Call) -> Response:
     """Change a container's limits or its restart policy."""
     body, container = await call.body(), await named_container(call)
-    restart, before = body.child("RestartPolicy"), spec_of(container)
-    request = UpdateContainerRequest(
-        container=container.id,
-        resources=before.resources,
-        restart=read_restart(restart) if restart.text("Name") else None,
-        cpu_shares=body.integer("CpuShares") or None,
-        cpuset_cpus=body.text("CpusetCpus") or None,
-        memory_swap_bytes=body.integer("MemorySwap", -1) or None,
-    )
-    read_resources(body, request.resources)
+    before = spec_of(container)
+    request = update_request(body, before)
+    request.container = container.id
     undo = UpdateContainerRequest(
         container=container.id,
         resources=before.resources,
@@ -74,6 +68,7 @@ async def update_container(call: Call) -> Response:
         cpu_shares=before.container.cpu_shares,
         cpuset_cpus=before.container.cpuset_cpus,
         memory_swap_bytes=before.container.memory_swap_bytes,
+        client_data=before.standalone.client_data,
     )
     return json_answer({"Warnings": [*body.warnings(), *await _update(call, request, undo)]})
 
@@ -83,12 +78,14 @@ async def connect_container(call: Call) -> Response:
     """Have a container join a network."""
     body = await call.body()
     container, endpoint = await find_container(call, body.text("Container")), body.child("EndpointConfig")
-    joined = attachment((await named_network(call)).id, endpoint)
+    network = await named_network(call)
+    joined = attachment(network.id, endpoint)
+    notes = notes_after_connect(spec_of(container), network, endpoint, joined)
     if spec_of(container).container.dns_config.aliases:  # compose repeats them for each network
         endpoint.ignore("Links")
     body.refuse_unread()
     undo = UpdateContainerRequest(container=container.id, disconnect=joined.target)
-    await _update(call, UpdateContainerRequest(container=container.id, connect=joined), undo)
+    await _update(call, UpdateContainerRequest(container=container.id, connect=joined, client_data=notes), undo)
     return empty_answer(HTTPStatus.OK)
 
 

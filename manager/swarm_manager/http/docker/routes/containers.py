@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
 import grpc
+from swarm_api.containers_pb2 import ReadHealthLogRequest
 from swarm_api.control_pb2 import Filter, ListRequest
 from swarm_api.objects_pb2 import Network
 from swarm_api.standalone_pb2 import (
@@ -30,15 +31,17 @@ from swarm_manager.http.docker.containers import (
 from swarm_manager.http.docker.errors import DockerError, not_served
 from swarm_manager.http.docker.images import find_image
 from swarm_manager.http.docker.routing import Routes
-from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
+from swarm_manager.http.docker.rpcs import CONTAINERS, CONTROL, STANDALONE
 from swarm_manager.http.docker.translate.container_create import container_spec, referenced_containers
 from swarm_manager.http.docker.translate.container_filters import FILTERS, container_passes, own_labels, summary_passes
+from swarm_manager.http.docker.translate.container_state import health_log_json
 from swarm_manager.http.docker.translate.containers import container_json, container_summary, created_ns
 from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
 _DELETION_POLLS, _DELETION_POLL_S = 50, 0.1
+_HEALTH_LOG_WAIT_S = 1.0  # a node may be lost without being known as down yet
 _SUMMARIES_AT_ONCE = 200  # then other work of the manager has its turn
 
 
@@ -74,7 +77,14 @@ async def list_containers(call: Call) -> Response:
 @routes.get("/containers/{id}/json", differs="Comes from the cluster's state: it has `Node`, and no paths of engines.")
 async def inspect_container(call: Call) -> Response:
     """Describe a container."""
-    return json_answer(container_json(await named_container(call), await _networks(call)))
+    container = await named_container(call)
+    shown = container_json(container, await _networks(call), call.version)
+    if "Health" in shown["State"] and container.state != container.STATE_DEAD:
+        with suppress(StatusError, TimeoutError):
+            async with asyncio.timeout(_HEALTH_LOG_WAIT_S):
+                log = await call.ask(CONTAINERS.ReadHealthLog, ReadHealthLogRequest(task_id=container.task.id))
+            shown["State"]["Health"] |= health_log_json(log)
+    return json_answer(shown)
 
 
 @contextmanager

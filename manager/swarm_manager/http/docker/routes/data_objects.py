@@ -130,7 +130,7 @@ def _listing(call: Call, objects: Iterable[Secret | Config]) -> Response:
 
 async def _read(call: Call, spec: Spec) -> Spec:
     read(DATA_SPEC, body := await call.body(), spec)
-    body.refuse_unread()
+    body.refuse_unread("Driver")
     return spec
 
 

@@ -37,7 +37,6 @@ async def create_exec(call: Call) -> Response:
     body, container = await call.body(), await named_container(call)
     start = exec_start(body, container.task.id)
     form = OutputForm(start.HasField("terminal"), body.flag("AttachStdout"), body.flag("AttachStderr"))
-    body.refuse_unread()
     require_running(container)
     refuse_paused(container)
     question = ExecStart(task_id=start.task_id, privileged=start.privileged, dry_run=True)
@@ -53,7 +52,6 @@ async def start_exec(call: Call) -> Response:
     body, instance = await call.body(), _named_instance(call)
     form = OutputForm(body.flag("Tty"), instance.form.stdout, instance.form.stderr)
     size, detaches = console_size(body), body.flag("Detach")
-    body.refuse_unread()
     if instance.was_started:
         raise DockerError(HTTPStatus.CONFLICT, f"exec command {call.path('id')} has already run")
     if size.rows and instance.form.is_terminal:

@@ -61,7 +61,6 @@ async def update_node(call: Call) -> Response:
     if not (body.text("Role") and body.text("Availability")):
         raise BadRequestError("A node's spec needs both Role and Availability")
     read(NODE_SPEC, body, node.spec)
-    body.refuse_unread()
     request = UpdateNodeRequest(id=node.id, version=based_on(call), spec=node.spec, request_id=new_id())
     with conflicts_out_of_sequence():
         await call.ask(CONTROL.UpdateNode, request)

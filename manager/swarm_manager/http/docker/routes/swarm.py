@@ -38,7 +38,7 @@ async def update_swarm(call: Call) -> Response:
     body = await call.body()
     spec = (await call.ask(CONTROL.GetCluster, GetClusterRequest())).cluster.spec
     read({name: row for name, row in CLUSTER_SPEC.items() if body.has(name)}, body, spec)
-    body.refuse_unread()
+    body.refuse_unread("Raft", "TaskDefaults", "ExternalCAs", "SigningCACert", "SigningCAKey", "ForceRotate")
     request = UpdateClusterRequest(
         version=based_on(call),
         spec=spec,

@@ -1,8 +1,8 @@
 """The request that creates a container, as the spec of a service with one task."""
 
-import json
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 
 from swarm_api.images.image_names import make_pin
 from swarm_api.kinds import name_of
@@ -12,17 +12,23 @@ from swarm_api.syntax.placement import take_placement
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.translate import container_config as config
+from swarm_manager.http.docker.translate.container_defaults import allow_default_paths
+from swarm_manager.http.docker.translate.container_endpoints import BRIDGE, noted_endpoints
+from swarm_manager.http.docker.translate.container_image import inherited_labels, inherited_settings
 from swarm_manager.http.docker.translate.container_mounts import add_mounts
-from swarm_manager.http.docker.translate.container_networks import SHARED_NETWORK, add_networks, published_ports
+from swarm_manager.http.docker.translate.container_networks import (
+    DEFAULT_MODES,
+    SHARED_NETWORK,
+    add_networks,
+    published_ports,
+)
+from swarm_manager.http.docker.translate.container_notes import Notes
+from swarm_manager.http.docker.translate.container_settings import noted_settings
+from swarm_manager.http.docker.translate.container_shapes import CONFIG, HOST_CONFIG
 from swarm_manager.http.docker.translate.fields import Fields, Json
+from swarm_manager.http.docker.translate.shapes import shaped
 from swarm_manager.http.docker.translate.tables import read
 
-#: Fields that clients read back in the form in which they sent them, and that the spec has in another.
-_ECHOED_CONFIG = ("Image", "AttachStdin", "AttachStdout", "AttachStderr", "NetworkDisabled", "StopTimeout")
-_ECHOED_HOST_CONFIG = (
-    "Binds", "Tmpfs", "VolumesFrom", "VolumeDriver", "NetworkMode", "Links", "PortBindings", "PublishAllPorts",
-)  # fmt: skip
-_OF_IMAGE = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir")
 _AFFINITY_BY_ID = re.compile("affinity:container==([0-9a-f]{64})")  # docker-compose 1 sends it to keep volumes
 
 
@@ -40,6 +46,7 @@ def container_spec(body: Fields, image: Json, others: Mapping[str, ClusterContai
     """Return the spec without its name, and warnings. `image` is the engine's description of the container's."""
     spec, host, defaults = ServiceSpec(), body.child("HostConfig"), Fields(image).child("Config")
     task, container = spec.task, spec.task.container
+    task.standalone.image_labels.update(inherited_labels(defaults))
     _read_settings(body, task)
     if container.image.removeprefix("sha256:").startswith(image["Id"].removeprefix("sha256:")[:12]):
         container.image = image["Id"]
@@ -55,13 +62,7 @@ def container_spec(body: Fields, image: Json, others: Mapping[str, ClusterContai
         _read_placement(task, others)
     except ValueError as error:
         raise BadRequestError(str(error)) from error
-    echoed = {
-        "Config": _picked(body, _ECHOED_CONFIG)
-        | {"ExposedPorts": exposed, "Volumes": _keys(body, defaults, "Volumes")},
-        "HostConfig": _picked(host, _ECHOED_HOST_CONFIG),
-        "Image": _picked(defaults, _OF_IMAGE),
-    }
-    task.standalone.client_data = json.dumps(echoed, separators=(",", ":"))
+    task.standalone.client_data = _notes(body, task, defaults, others).text()
     return spec, [*warnings, *body.warnings()]
 
 
@@ -82,11 +83,15 @@ def _read_settings(body: Fields, task: TaskSpec) -> None:
         container.stop_grace_period.CopyFrom(config.grace_period(body.integer("StopTimeout", -1)))
     task.standalone.auto_remove, task.standalone.stdin_once = host.flag("AutoRemove"), body.flag("StdinOnce")
     group = [container.labels.get(f"com.docker.compose.{part}", "") for part in ("project", "service")]
-    if all(group) and container.labels.get("com.docker.compose.oneoff") != "True":
+    # An image that compose has built names a service too, and an updater copies its labels.
+    is_of_image = "com.docker.compose.service" in task.standalone.image_labels
+    if all(group) and container.labels.get("com.docker.compose.oneoff", str(is_of_image)) != "True":
         task.standalone.port_group = "/".join(group)
     # Clients act on these themselves.
     body.ignore("AttachStdin", "AttachStdout", "AttachStderr")
     host.ignore("ConsoleSize", "ContainerIDFile")
+    body.ignore("ArgsEscaped", "OnBuild")  # they are for Windows, and for builds
+    allow_default_paths(host)
 
 
 def _read_placement(task: TaskSpec, others: Mapping[str, ClusterContainer]) -> None:
@@ -103,5 +108,13 @@ def _keys(body: Fields, defaults: Fields, name: str) -> Json:
     return {key: {} for fields in (defaults, body) for key in fields.named_children(name)}
 
 
-def _picked(fields: Fields, names: tuple[str, ...]) -> Json:
-    return {name: fields.data[name] for name in names if fields.data.get(name) is not None}
+def _notes(body: Fields, task: TaskSpec, image: Fields, others: Mapping[str, ClusterContainer]) -> Notes:
+    settings, host = shaped(CONFIG, body.data), shaped(HOST_CONFIG, body.raw("HostConfig"), "HostConfig")
+    # The container of such an affinity is about to be removed, so no later one could be created with it.
+    settings["Env"] = [entry for entry in settings["Env"] or () if not _AFFINITY_BY_ID.fullmatch(entry)] or None
+    if host["NetworkMode"] in DEFAULT_MODES:
+        host["NetworkMode"] = BRIDGE
+    elif host["NetworkMode"].startswith(SHARED_NETWORK):
+        host["NetworkMode"] = SHARED_NETWORK + others[host["NetworkMode"].removeprefix(SHARED_NETWORK)].id
+    notes = noted_settings(task, settings, host)
+    return replace(notes, image=inherited_settings(image), endpoints=noted_endpoints(body, task))

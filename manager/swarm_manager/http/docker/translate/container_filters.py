@@ -10,7 +10,7 @@ from swarm_manager.http.docker.translate.filters import Filters
 
 FILTERS = (
     "id", "name", "label", "status", "exited", "health", "is-task", "node", "ancestor", "network", "volume", "publish",
-    "before", "since",
+    "expose", "before", "since",
 )  # fmt: skip
 
 
@@ -46,5 +46,10 @@ def summary_passes(summary: Json, filters: Filters) -> bool:
         filters.matches("ancestor", is_image)
         and filters.equals("network", *networks, *(joined["NetworkID"] for joined in networks.values()))
         and filters.equals("volume", *(mount[part] for mount in mounts for part in ("Source", "Destination")))
-        and filters.equals("publish", *(f"{p['PublicPort']}{end}" for p in ports for end in ("", f"/{p['Type']}")))
+        and filters.equals("publish", *_port_names(ports, "PublicPort"))
+        and filters.equals("expose", *_port_names(ports, "PrivatePort"))
     )
+
+
+def _port_names(ports: list[Json], side: str) -> list[str]:
+    return [f"{port[side]}{end}" for port in ports if side in port for end in ("", f"/{port['Type']}")]

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarm_api.addresses import LOOPBACK
+from swarm_api.addresses import LOOPBACK, mac_of
 from swarm_api.kinds import name_of
-from swarm_api.objects_pb2 import Network, NetworkAttachment
+from swarm_api.objects_pb2 import Network
 from swarm_api.spec.networks import is_network, sharing
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
@@ -15,7 +15,7 @@ from swarm_manager.http.docker.translate.fields import Fields, Json
 
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - only shown
 SHARED_NETWORK = "container:"
-_DEFAULT_MODES = ("", "default", "bridge")
+DEFAULT_MODES = ("", "default", "bridge")
 _PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 
 
@@ -28,19 +28,39 @@ def add_networks(body: Fields, task: TaskSpec, others: Mapping[str, ClusterConta
         task.networks.add(target=sharing(name_of(partner.service) or partner.name))
         return
     for name, endpoint in (endpoints or {mode: Fields({})}).items():
-        if name not in _DEFAULT_MODES:
+        if name in DEFAULT_MODES:
+            _ignore_results(endpoint)
+        else:
             task.networks.append(attachment(name, endpoint))
     if any(is_network(joined.target) for joined in task.networks):  # elsewhere no name resolves, so links stay unread
-        for link in (link for fields in (host, *endpoints.values()) for link in fields.texts("Links")):
-            name, _, alias = link.partition(":")
-            if alias and alias != name:
-                task.container.dns_config.aliases[alias.rpartition("/")[2].lower()] = name.removeprefix("/").lower()
+        for fields in (host, *endpoints.values()):
+            task.container.dns_config.aliases.update(link_aliases(fields))
+
+
+def split_link(link: str) -> tuple[str, str]:
+    """Return the container and the alias of a link, which is `db:alias`, or `/db:/web/alias` in answers."""
+    name, _, alias = link.removeprefix("/").partition(":")
+    return name, alias.rpartition("/")[2] or name
+
+
+def link_aliases(fields: Fields) -> dict[str, str]:
+    """Return the names that `Links` add, each with the name that it stands for."""
+    links = map(split_link, fields.texts("Links"))
+    return {alias.lower(): name.lower() for name, alias in links if alias != name}
+
+
+def _ignore_results(endpoint: Fields) -> None:
+    """Accept what clients repeat of an answer."""
+    endpoint.ignore("NetworkID", "DNSNames", "IPAddress", "IPPrefixLen", "Gateway")
+    endpoint.ignore("GlobalIPv6Address", "GlobalIPv6PrefixLen", "IPv6Gateway")
+    if endpoint.text("EndpointID"):
+        endpoint.ignore("MacAddress")
 
 
 def attachment(network: str, endpoint: Fields) -> NetworkAttachmentConfig:
     """Return how a container joins a network."""
     chosen = endpoint.child("IPAMConfig")
-    endpoint.ignore("NetworkID", "IPAddress", "IPv6Gateway")  # compose repeats what the others say
+    _ignore_results(endpoint)
     addresses = filter(None, (chosen.text("IPv4Address"), chosen.text("IPv6Address")))
     aliases = dict.fromkeys(endpoint.texts("Aliases"))
     return NetworkAttachmentConfig(target=network, aliases=aliases, addresses=addresses)
@@ -90,36 +110,13 @@ def bindings_json(ports: Iterable[PortConfig]) -> Json:
     return bindings
 
 
-def networks_json(container: ClusterContainer, spec: TaskSpec, networks: Mapping[str, Network]) -> Json:
-    """Return a container's endpoints by the names of their networks."""
-    task, shown = container.task, {}
-    addresses = {joined.network_id: joined for joined in task.networks}
-    for wanted in spec.networks or [NetworkAttachmentConfig(target="bridge")]:
-        network = networks.get(wanted.target) or Network()
-        joined = addresses.get(wanted.target) or NetworkAttachment()
-        chosen = {"IPv6Address" if ":" in address else "IPv4Address": address for address in wanted.addresses}
-        shown[network.spec.annotations.name or wanted.target] = {
-            "NetworkID": network.id,
-            "EndpointID": task.id,
-            "IPAMConfig": chosen or None,
-            "Links": None,
-            "Aliases": list(dict.fromkeys([*wanted.aliases, container.id[:12]])),
-            "Gateway": network.gateways.get(task.node_id, ""),
-            "IPAddress": joined.address,
-            "IPPrefixLen": prefix_length(network.subnet),
-            "GlobalIPv6Address": joined.ipv6_address,
-            "GlobalIPv6PrefixLen": prefix_length(network.ipv6_subnet),
-            "MacAddress": "",
-        }
-    return shown
-
-
 def members_json(network: Network, containers: Iterable[ClusterContainer]) -> Json:
     """Return the `Containers` of a network."""
     return {
         container.id: {
             "Name": container.name,
             "EndpointID": container.task.id,
+            "MacAddress": joined.address and mac_of(joined.address),
             "IPv4Address": joined.address and f"{joined.address}/{prefix_length(network.subnet)}",
             "IPv6Address": joined.ipv6_address and f"{joined.ipv6_address}/{prefix_length(network.ipv6_subnet)}",
         }

@@ -2,6 +2,7 @@
 
 from datetime import datetime
 
+from swarm_api.containers_pb2 import HealthLog
 from swarm_api.objects_pb2 import Task
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.types_pb2 import TaskState
@@ -32,8 +33,21 @@ def state_json(container: ClusterContainer) -> Json:
         "FinishedAt": format_ns(finished_ns),
     }
     if health := health_of(container):
-        shown["Health"] = {"Status": health, "Log": [{"Output": status.health}] if status.health else []}
+        shown["Health"] = {
+            "Status": health,
+            "FailingStreak": 0,
+            "Log": [{"Output": status.health}] if status.health else [],
+        }
     return shown
+
+
+def health_log_json(log: HealthLog) -> Json:
+    """Return the part of `State.Health` that only the container's node knows."""
+    checks = [
+        {"Start": check.started_at, "End": check.finished_at, "ExitCode": check.exit_code, "Output": check.output}
+        for check in log.checks
+    ]
+    return {"FailingStreak": log.failing_streak, "Log": checks}
 
 
 def health_of(container: ClusterContainer) -> str:

@@ -1,23 +1,33 @@
 """Containers as `docker ps` and `docker inspect` show them."""
 
-import json
 from collections.abc import Mapping
-from contextlib import suppress
 
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Network
-from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_api.types_pb2 import Mount
 
-from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.translate import container_config as config
+from swarm_manager.http.docker.translate.container_defaults import with_defaults
+from swarm_manager.http.docker.translate.container_endpoints import WITH_ADDRESSES, endpoints_json, network_settings
+from swarm_manager.http.docker.translate.container_image import command_line, with_image
 from swarm_manager.http.docker.translate.container_mounts import mount_json, mounts_of
-from swarm_manager.http.docker.translate.container_networks import bindings_json, networks_json, ports_json
+from swarm_manager.http.docker.translate.container_networks import bindings_json, ports_json, split_link
+from swarm_manager.http.docker.translate.container_notes import Notes, notes_of
+from swarm_manager.http.docker.translate.container_settings import bind_options, written_config, written_host_config
+from swarm_manager.http.docker.translate.container_shapes import CONFIG
 from swarm_manager.http.docker.translate.container_state import STATES, state_json, status_text
-from swarm_manager.http.docker.translate.fields import Fields, Json
-from swarm_manager.http.docker.translate.tables import show
+from swarm_manager.http.docker.translate.fields import Json
+from swarm_manager.http.docker.translate.shapes import shaped
 from swarm_manager.http.docker.translate.times import format_ns
+from swarm_manager.http.docker.translate.versions import NEWEST, Version
 
+_OF_ENGINES: Json = {
+    **dict.fromkeys(("ResolvConfPath", "HostnamePath", "HostsPath", "LogPath"), ""),
+    **dict.fromkeys(("Driver", "MountLabel", "ProcessLabel", "AppArmorProfile"), ""),
+    "GraphDriver": {"Name": "", "Data": None},
+    "ExecIDs": None,
+}
 NODE_LABEL = "com.docker.swarm.node.name"
 
 
@@ -32,8 +42,9 @@ def created_ns(container: ClusterContainer) -> int:
 
 
 def labels_of(container: ClusterContainer) -> dict[str, str]:
-    """Return its labels. A task of a service also has those that Swarm mode gives it."""
-    labels, task = dict(spec_of(container).container.labels), container.task
+    """Return its labels and its image's. A task of a service also has those that Swarm mode gives it."""
+    spec, task = spec_of(container), container.task
+    labels = {**spec.standalone.image_labels, **spec.container.labels}
     if not container.HasField("service"):
         labels |= {
             "com.docker.swarm.service.id": task.service_id,
@@ -50,33 +61,36 @@ def labels_of(container: ClusterContainer) -> dict[str, str]:
 def container_summary(container: ClusterContainer, networks: Mapping[str, Network], now_ns: int) -> Json:
     """Return an entry of the listing."""
     spec = spec_of(container)
-    endpoints = networks_json(container, spec, networks)
-    entrypoint, arguments = _command(spec.container, _echoed(spec)["Image"])
+    notes = notes_of(spec)
+    endpoints = endpoints_json(container, spec, notes, networks)
+    path, *arguments = command_line(spec.container, notes.image) or [""]
+    quoted = [f"'{argument}'" if " " in argument else argument for argument in arguments]
+    for endpoint in endpoints.values():
+        endpoint.update(Aliases=None, Links=None, DriverOpts=None)  # an engine lists none of these
     return {
         "Id": container.id,
         "Names": [f"/{container.name}"],
-        "Image": spec.container.image,
+        "Image": notes.config.get("Image") or spec.container.image,
         "ImageID": _image_id(container),
-        "Command": " ".join((*entrypoint, *arguments)),
+        "Command": " ".join((path, *quoted)),
         "Created": created_ns(container) // 10**9,
-        "Ports": ports_json(container.ports),
+        "Ports": _listed_ports(container, notes),
         "Labels": labels_of(container) | {NODE_LABEL: container.node_name},
         "State": STATES[container.state],
         "Status": status_text(container, now_ns),
-        "HostConfig": {"NetworkMode": next(iter(endpoints))},
+        "HostConfig": {"NetworkMode": _network_mode(spec, notes, endpoints)},
         "NetworkSettings": {"Networks": endpoints},
-        "Mounts": list(map(mount_json, mounts_of(container.task))),
+        "Mounts": _mounts_json(container, notes),
     }
 
 
-def container_json(container: ClusterContainer, networks: Mapping[str, Network]) -> Json:
+def container_json(container: ClusterContainer, networks: Mapping[str, Network], version: Version = NEWEST) -> Json:
     """Return all that is known of a container. `Node` is as in classic Swarm."""
     spec = spec_of(container)
-    echoed, endpoints = _echoed(spec), networks_json(container, spec, networks)
-    settings = _config_json(container, echoed["Image"]) | echoed["Config"]
-    path, *arguments = [*(settings["Entrypoint"] or ()), *(settings["Cmd"] or ())] or [""]
-    exposed = Fields(settings).child("ExposedPorts").data if container.state == container.STATE_RUNNING else {}
-    host = {"NetworkMode": next(iter(endpoints)), "Binds": None, "PortBindings": bindings_json(container.ports)}
+    notes = notes_of(spec)
+    endpoints, config = endpoints_json(container, spec, notes, networks), _config_json(container, notes)
+    path, *arguments = command_line(spec.container, notes.image) or [""]
+    ports = dict.fromkeys(_exposed(container, notes)) | bindings_json(container.ports)
     return {
         "Id": container.id,
         "Name": f"/{container.name}",
@@ -88,62 +102,68 @@ def container_json(container: ClusterContainer, networks: Mapping[str, Network])
         "Node": {"ID": container.task.node_id, "Name": container.node_name},
         "RestartCount": container.task.status.container.run.restart_count,
         "Platform": "linux",
-        "Config": settings,
-        "HostConfig": host | _host_config_json(spec) | echoed["HostConfig"],
-        "Mounts": list(map(mount_json, mounts_of(container.task))),
-        "NetworkSettings": {
-            "IPAddress": "",
-            "Ports": dict.fromkeys(exposed) | bindings_json(container.ports),
-            "Networks": endpoints,
-        },
+        **_OF_ENGINES,
+        "Config": config,
+        "HostConfig": _host_config_json(container, notes) | {"NetworkMode": _network_mode(spec, notes, endpoints)},
+        "Mounts": _mounts_json(container, notes),
+        "NetworkSettings": network_settings(container, endpoints, config["Hostname"], version) | {"Ports": ports},
     }
 
 
-def _config_json(container: ClusterContainer, image: Json) -> Json:
+def _config_json(container: ClusterContainer, notes: Notes) -> Json:
     spec = spec_of(container)
-    entrypoint, arguments = _command(spec.container, image)
-    named = {entry.partition("=")[0] for entry in spec.container.env}
-    return show(config.CONFIG, spec.container) | {
-        "Hostname": spec.container.hostname or container.id[:12],
-        "User": spec.container.user or image.get("User", ""),
-        "WorkingDir": spec.container.dir or image.get("WorkingDir", ""),
-        "Entrypoint": entrypoint or None,
-        "Cmd": arguments or None,
-        "Env": [*spec.container.env, *(entry for entry in image["Env"] if entry.partition("=")[0] not in named)],
-        "Labels": labels_of(container),
-        "StdinOnce": spec.standalone.stdin_once,
-        "AttachStdin": False,
-        "AttachStdout": False,
-        "AttachStderr": False,
-    }
+    config = with_image(written_config(spec, notes), notes.image)
+    if not config["Hostname"]:
+        is_on_host = any(wanted.target == "host" for wanted in spec.networks)
+        config["Hostname"] = container.node_name if is_on_host else container.id[:12]
+    return {**shaped(CONFIG, config), "Labels": labels_of(container)}
 
 
-def _host_config_json(spec: TaskSpec) -> Json:
-    return {
-        **show(config.HOST_CONFIG, spec.container),
-        **show(config.DNS, spec.container.dns_config),
-        **config.show_limits(spec),
-        "LogConfig": {"Type": spec.log_driver.name or "json-file", "Config": dict(spec.log_driver.options)},
-        "AutoRemove": spec.standalone.auto_remove,
-    }
+def _host_config_json(container: ClusterContainer, notes: Notes) -> Json:
+    host = with_defaults(written_host_config(spec_of(container), notes), container.task.status.container.run.runtime)
+    links = map(split_link, host["Links"] or ())
+    host["Links"] = [f"/{name}:/{container.name}/{alias}" for name, alias in links] or None
+    if not notes.config:  # it was not created through this API
+        host["PortBindings"] = bindings_json(container.ports)
+    return host
 
 
-def _command(spec: ContainerSpec, image: Json) -> tuple[list[str], list[str]]:
-    if spec.command or spec.clear_command:
-        return list(spec.command), list(spec.args)
-    return image["Entrypoint"], list(spec.args) or image["Cmd"]
+def _network_mode(spec: TaskSpec, notes: Notes, endpoints: Json) -> str:
+    return str(notes.host.get("NetworkMode") or next(iter(endpoints), "") or spec.networks[0].target)
+
+
+def _exposed(container: ClusterContainer, notes: Notes) -> list[str]:
+    """Return the ports that a running container exposes, such as `80/tcp`."""
+    if container.state not in WITH_ADDRESSES or notes.host.get("NetworkMode") in ("host", "none"):
+        return []
+    keys = (key for config in (notes.image, notes.config) for key in config.get("ExposedPorts") or ())
+    return sorted({key if "/" in key else f"{key}/tcp" for key in keys})
+
+
+def _listed_ports(container: ClusterContainer, notes: Notes) -> list[Json]:
+    ports = ports_json(container.ports)
+    published = {f"{port['PrivatePort']}/{port['Type']}" for port in ports}
+    for key in _exposed(container, notes):
+        number, _, protocol = key.partition("/")
+        is_port = number.isdecimal() and len(number) <= 5 and int(number) < 2**16  # clients fail to read others
+        if is_port and key not in published:
+            ports.append({"PrivatePort": int(number), "Type": protocol})
+    return ports
+
+
+def _mounts_json(container: ClusterContainer, notes: Notes) -> list[Json]:
+    """Return `Mounts`. As in an engine, it lacks those of `Tmpfs`, and `Mode` has the options as they were written."""
+    options = bind_options(notes)
+    options |= {mount.get("Target", "").rstrip("/"): "" for mount in notes.host.get("Mounts") or ()}
+    shown = []
+    for mount in mounts_of(container.task):
+        mode = options.get(mount.target.rstrip("/"))
+        if mode == "" and mount.type == Mount.TYPE_VOLUME:
+            mode = "z"
+        if mount.target not in (notes.host.get("Tmpfs") or ()):
+            shown.append(mount_json(mount) | {"Mode": mode or ""})
+    return shown
 
 
 def _image_id(container: ClusterContainer) -> str:
     return spec_of(container).container.image_pin.rpartition("@")[2] or container.task.status.container.run.image_id
-
-
-def _echoed(spec: TaskSpec) -> dict[str, Json]:
-    """Return what was noted at the creation. A gRPC client may have put anything there."""
-    lists = ("Entrypoint", "Cmd", "Env")
-    with suppress(ValueError, RecursionError, BadRequestError):
-        noted = Fields(json.loads(spec.standalone.client_data or "{}"))
-        image = noted.child("Image")
-        parts = {name: noted.child(name).data for name in ("Config", "HostConfig")}
-        return parts | {"Image": image.data | {name: image.texts(name) for name in lists}}
-    return {"Config": {}, "HostConfig": {}, "Image": {name: [] for name in lists}}

@@ -35,7 +35,7 @@ class Fields:
     """
 
     def __init__(self, data: Any, path: str = "") -> None:
-        self.data: Json = _checked(data, dict, path)
+        self.data: Json = checked(data, dict, path)
         self._path = path
         self._values = {name.lower(): value for name, value in self.data.items() if value is not None}
         self._read: set[str] = set()
@@ -85,11 +85,11 @@ class Fields:
         """Return a list of strings. A single string is a list of one, as in `Cmd`."""
         if isinstance(value := self.raw(name), str):
             return [value]
-        return [_checked(item, str, f"{self.path(name)}[]") for item in self._get(name, list)]
+        return [checked(item, str, f"{self.path(name)}[]") for item in self._get(name, list)]
 
     def mapping(self, name: str) -> dict[str, str]:
         """Return an object of strings, such as labels."""
-        return {key: _checked(value, str, f"{self.path(name)}.{key}") for key, value in self._get(name, dict).items()}
+        return {key: checked(value, str, f"{self.path(name)}.{key}") for key, value in self._get(name, dict).items()}
 
     def child(self, name: str) -> "Fields":
         """Return an object, whose unread fields count among this one's."""
@@ -124,21 +124,21 @@ class Fields:
 
     def warnings(self) -> list[str]:
         """Return the `Warnings` of an answer: a sentence that names the unread fields, if there are any."""
-        names = self._unread_names()
-        return [f"Raftswarm ignores {names}."] if names else []
-
-    def refuse_unread(self) -> None:
-        """Raise BadRequestError if there are unread fields. It is for requests whose answer has no warnings."""
-        if names := self._unread_names():
-            raise BadRequestError(f"Raftswarm does not support {names}; leave that out")
-
-    def _unread_names(self) -> str:
         names = list(self.unread())
-        more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-        return ", ".join(name[:200] for name in names[:_MAX_NAMED]) + more
+        return [f"Raftswarm ignores {_listed(names)}."] if names else []
+
+    def refuse_unread(self, *of_engine: str) -> None:
+        """Raise BadRequestError for unread fields, in requests whose answer has no warnings.
+
+        With `of_engine`, only for fields of these names, at any depth: an engine acts on them, and ignores the others.
+        """
+        known = {name.lower() for name in of_engine}
+        names = [path for path in self.unread() if not known or path.rpartition(".")[2].lower() in known]
+        if names:
+            raise BadRequestError(f"Raftswarm does not support {_listed(names)}; leave that out")
 
     def _get(self, name: str, kind: type[T]) -> T:
-        return _checked(self.raw(name), kind, self.path(name))
+        return checked(self.raw(name), kind, self.path(name))
 
     def _adopt(self, name: str, items: Json) -> list["Fields"]:
         if name.lower() not in self._children:
@@ -146,12 +146,18 @@ class Fields:
         return self._children[name.lower()]
 
 
-def _checked(value: Any, kind: type[T], path: str) -> T:
+def checked(value: Any, kind: type[T], path: str) -> T:
+    """Return a value of this type, or its zero value for null. Raise BadRequestError for another type."""
     if value is None:
         return kind()
     if type(value) is not kind:
         raise BadRequestError(f"{path[:200] or 'The request'} must be {_KINDS[kind]}")
     return value
+
+
+def _listed(names: list[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    return ", ".join(name[:200] for name in names[:_MAX_NAMED]) + more
 
 
 def _is_zero(value: Any) -> bool:

@@ -36,7 +36,6 @@ def console_size(body: Fields) -> TerminalSize:
 def exec_start(body: Fields, task_id: str) -> ExecStart:
     """Return the command of a request that creates an exec instance."""
     size = console_size(body)
-    body.ignore("Container", "Detach")  # clients repeat the path, and what they say at the start
     start = ExecStart(
         task_id=task_id,
         command=body.texts("Cmd"),

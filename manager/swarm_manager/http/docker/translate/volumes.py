@@ -21,7 +21,7 @@ def volume_spec(body: Fields, default_name: str) -> VolumeSpec:
     spec.annotations.labels.update(body.mapping("Labels"))
     if not body.text("Name"):
         spec.annotations.labels[ANONYMOUS_LABEL] = ""
-    body.refuse_unread()
+    body.refuse_unread("ClusterVolumeSpec")
     return spec
 
 
