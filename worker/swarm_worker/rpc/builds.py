@@ -33,6 +33,7 @@ from swarm_worker.engine.buildkit import call_buildkit
 from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.folders import Storage
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.images.build_times import noting_build
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
@@ -131,7 +132,8 @@ class BuildRpcs(ContainerRpcs):
             raise RefusedError(f"The node runs {MAX_BUILDS} builds already; {remedy}.")
         self._builds.append(namespace)
         try:
-            yield
+            with noting_build(self._paths.state_dir):
+                yield
         finally:
             self._builds.remove(namespace)
 
