@@ -15,7 +15,7 @@ def test_a_built_image_is_saved_removed_and_loaded(swarm, docker, tmp_path):
     image_id = docker("build", "-q", "-t", "made:1", "-", stdin=RECIPE)
     docker("tag", image_id[7:19], "made:2")
     assert sorted(docker("images", "--format", "{{.Tag}}", "made").split()) == ["1", "2"]
-    swarm.hosts[3].run(["docker", "save", "-o", archive, "made:2"])
+    docker("save", "-o", archive, "made:2")
     docker("rmi", "made:1", "made:2")
     assert not any("made:2" in host.engine.images() for host in swarm.hosts)
     load = shlex.join(map(str, docker.argv("load")))
