@@ -51,6 +51,7 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
         service_id = new_id()
         spec = _completed(request.spec, short_id(hex_id(service_id)))
         set_name(spec, spec.annotations.name, self._store.snapshot.cluster, grants(self._store.snapshot))
+        _drop_default_cgroup_mode(self._store.snapshot, spec)
         prepared = await self._prepare(
             CreateServiceRequest(spec=spec, request_id=request.request_id, await_images=request.await_images)
         )
@@ -135,6 +136,14 @@ def _completed(asked: ServiceSpec, own_id: str) -> ServiceSpec:
     return spec
 
 
+def _drop_default_cgroup_mode(view: View, spec: ServiceSpec) -> None:
+    """Leave the mode `host` to engines whose default it is. Their answers name it, and a policy would refuse that."""
+    if spec.task.container.cgroupns_mode != "host":
+        return
+    if {node.description.engine.cgroup_version for node in view.nodes.values()} == {"1"}:
+        spec.task.container.cgroupns_mode = ""
+
+
 def _claim_name(view: View, spec: ServiceSpec) -> None:
     require(view, ["create"], SERVICE.noun, spec.annotations.name)
     if is_name_taken(view, spec):
@@ -209,6 +218,8 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
     for limit in ("cpu_shares", "cpuset_cpus", "memory_swap_bytes"):
         if request.HasField(limit):
             setattr(spec.task.container, limit, getattr(request, limit))
+    if request.dns_aliases:
+        spec.task.container.dns_config.aliases.update(request.dns_aliases)
     if request.HasField("client_data"):
         spec.task.standalone.client_data = request.client_data
     service.spec.CopyFrom(resolve_spec(view, spec, service, of_container=True))

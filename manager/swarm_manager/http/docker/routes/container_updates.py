@@ -19,7 +19,7 @@ from swarm_manager.http.docker.routes.networks import named_network
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import STANDALONE
 from swarm_manager.http.docker.translate.container_endpoints import notes_after_connect
-from swarm_manager.http.docker.translate.container_networks import attachment
+from swarm_manager.http.docker.translate.container_networks import attachment, link_aliases
 from swarm_manager.http.docker.translate.container_settings import update_request
 from swarm_manager.http.docker.translate.containers import spec_of
 from swarm_manager.rpc.status import StatusError
@@ -73,7 +73,10 @@ async def update_container(call: Call) -> Response:
     return json_answer({"Warnings": [*body.warnings(), *await _update(call, request, undo)]})
 
 
-@routes.post("/networks/{id}/connect", differs="Only the cluster's networks. Links are those of the creation.")
+@routes.post(
+    "/networks/{id}/connect",
+    differs="Only the cluster's networks. Links hold in all of the container's networks, and stay.",
+)
 async def connect_container(call: Call) -> Response:
     """Have a container join a network."""
     body = await call.body()
@@ -81,11 +84,11 @@ async def connect_container(call: Call) -> Response:
     network = await named_network(call)
     joined = attachment(network.id, endpoint)
     notes = notes_after_connect(spec_of(container), network, endpoint, joined)
-    if spec_of(container).container.dns_config.aliases:  # compose repeats them for each network
-        endpoint.ignore("Links")
-    body.refuse_unread()
+    request = UpdateContainerRequest(container=container.id, connect=joined, client_data=notes)
+    request.dns_aliases.update(link_aliases(endpoint))
+    body.refuse_unread("MacAddress", "DriverOpts", "LinkLocalIPs", "GwPriority")
     undo = UpdateContainerRequest(container=container.id, disconnect=joined.target)
-    await _update(call, UpdateContainerRequest(container=container.id, connect=joined, client_data=notes), undo)
+    await _update(call, request, undo)
     return empty_answer(HTTPStatus.OK)
 
 
@@ -94,7 +97,5 @@ async def disconnect_container(call: Call) -> Response:
     """Have a container leave a network."""
     body = await call.body()
     container = await find_container(call, body.text("Container"))
-    body.ignore("Force")
-    body.refuse_unread()
     await _update(call, UpdateContainerRequest(container=container.id, disconnect=(await named_network(call)).id))
     return empty_answer(HTTPStatus.OK)
