@@ -33,6 +33,11 @@ def json_answer(data: object, status: int = HTTPStatus.OK) -> Response:
     return web.Response(body=json_line(data), status=status, content_type=JSON)  # clients accept no charset there
 
 
+def json_list_answer(items: list[str]) -> Response:
+    """Return an answer with a list whose items are JSON already."""
+    return web.Response(body=f"[{','.join(items)}]\n".encode(), content_type=JSON)
+
+
 def empty_answer(status: int = HTTPStatus.NO_CONTENT) -> Response:
     """Return an answer without a body."""
     return web.Response(status=status)

@@ -1,6 +1,7 @@
 """Containers: list, inspect, create, remove."""
 
 import asyncio
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -19,8 +20,9 @@ from swarm_api.standalone_pb2 import (
 from swarm_api.syntax.placement import parse_platform
 
 from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, json_list_answer
 from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.container_listing import KeptEntries, Listing
 from swarm_manager.http.docker.containers import (
     find_container,
     known_to_nodes,
@@ -33,9 +35,15 @@ from swarm_manager.http.docker.images import find_image
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTAINERS, CONTROL, STANDALONE
 from swarm_manager.http.docker.translate.container_create import container_spec, referenced_containers
-from swarm_manager.http.docker.translate.container_filters import FILTERS, container_passes, own_labels, summary_passes
+from swarm_manager.http.docker.translate.container_filters import (
+    FILTERS,
+    SUMMARY_FILTERS,
+    container_passes,
+    own_labels,
+    summary_passes,
+)
 from swarm_manager.http.docker.translate.container_state import health_log_json
-from swarm_manager.http.docker.translate.containers import container_json, container_summary, created_ns
+from swarm_manager.http.docker.translate.containers import container_json, created_ns
 from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
@@ -65,13 +73,15 @@ async def list_containers(call: Call) -> Response:
         for other in filter(None, (*filters.values(name), call.text(name))):
             other_ns = created_ns(await find_container(call, other))
             containers = [container for container in containers if sign * (created_ns(container) - other_ns) > 0]
-    networks, now_ns, summaries = await _networks(call), time.time_ns(), []
+    listing, entries = Listing(call.shared(KeptEntries), await _networks(call), time.time_ns()), []
     for count, container in enumerate(containers, start=1):
-        if container_passes(container, filters):
-            summaries.append(container_summary(container, networks, now_ns))
+        if filters.is_empty or container_passes(container, filters):
+            entries.append(listing.entry(container))
         if count % _SUMMARIES_AT_ONCE == 0:
             await asyncio.sleep(0)
-    return json_answer([summary for summary in summaries if summary_passes(summary, filters)][: limit or None])
+    if any(name in filters for name in SUMMARY_FILTERS):
+        entries = [entry for entry in entries if summary_passes(json.loads(entry), filters)]
+    return json_list_answer(entries[: limit or None])
 
 
 @routes.get("/containers/{id}/json", differs="Comes from the cluster's state: it has `Node`, and no paths of engines.")

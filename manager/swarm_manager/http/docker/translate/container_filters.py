@@ -8,10 +8,8 @@ from swarm_manager.http.docker.translate.containers import NODE_LABEL, labels_of
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.filters import Filters
 
-FILTERS = (
-    "id", "name", "label", "status", "exited", "health", "is-task", "node", "ancestor", "network", "volume", "publish",
-    "expose", "before", "since",
-)  # fmt: skip
+SUMMARY_FILTERS = ("ancestor", "network", "volume", "publish", "expose")
+FILTERS = ("id", "name", "label", "status", "exited", "health", "is-task", "node", "before", "since", *SUMMARY_FILTERS)
 
 
 def own_labels(filters: Filters) -> dict[str, str]:

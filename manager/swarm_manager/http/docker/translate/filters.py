@@ -27,6 +27,11 @@ class Filters:
     def __contains__(self, name: str) -> bool:
         return name in self._values
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is no filter."""
+        return not self._values
+
     def values(self, name: str) -> list[str]:
         """Return a filter's values."""
         return self._values.get(name, [])
