@@ -44,6 +44,7 @@ from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.preparation import Step
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
@@ -279,8 +280,9 @@ class Manager:
         replica.start()
 
     def _make_door(self, rules: Mapping[str, Rule], again: Recheck) -> Door:
+        steps: list[Step] = [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]
         servicers = {
-            "Control": ControlRpcs(self._store, [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]),
+            "Control": ControlRpcs(self._store, steps),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
             "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
@@ -297,7 +299,7 @@ class Manager:
             "FloatingAddresses": FloatingAddressRpcs(self._store),
             "StandaloneContainers": StandaloneRpcs(
                 self._store,
-                [PinImages(self._store, self._tunnels), MovePartner(self._store, self._tunnels)],
+                [*steps, MovePartner(self._store, self._tunnels)],
                 self._sessions,
             ),
             "Ca": CaRpcs(self._store),

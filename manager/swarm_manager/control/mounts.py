@@ -17,6 +17,7 @@ from swarm_manager.control.permitted import visible
 from swarm_manager.control.references import members_of
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
+from swarm_manager.core.mounts.container_folders import FolderError, place_container
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.folder_places import (
     folder_record,
@@ -27,6 +28,7 @@ from swarm_manager.core.mounts.folder_places import (
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
+from swarm_manager.core.mounts.new_binds import follow_plain_binds, new_paths, unshared_folders
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
@@ -112,7 +114,8 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
         return
     after = state_after(view, changes.change_set)
     terms.findings.objections[:0] = [text for service in services for text in _objections(view, service, terms)]
-    _place(view, after, services, changes)
+    _place_containers(after, list(filter(is_standalone, services)), changes)
+    _place_services(view, after, [service for service in services if not is_standalone(service)], changes)
     for service in services:
         _untie_excluded(view, service, terms.records)
     names = set(map(name_of, services))
@@ -135,11 +138,37 @@ def _changed_services(view: View, changes: ChangeSetBuilder) -> list[Service]:
     return found
 
 
-def _place(view: View, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
+def _place_containers(after: View, containers: Sequence[Service], changes: ChangeSetBuilder) -> None:
+    if changes.mounts.survey is None:
+        return
+    try:
+        for container in containers:
+            place_container(after, container, changes.mounts, changes.now)
+    except FolderError as error:
+        raise RefusedError(error.cause, error.remedy) from None
+
+
+def _place_services(view: View, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
     terms = changes.mounts
-    if terms.survey is not None:
-        for path, places in place_folders(view, after, services, terms.survey, terms.findings).items():
-            terms.records[path] = folder_record(after, path, places, changes.now)
+    if terms.survey is None or not services:
+        return
+    placed = []
+    for service in services:
+        if terms.deployed is not None:
+            placed.append(service)
+        elif not new_paths(view, service.spec):
+            continue
+        elif paths := unshared_folders(view, service, terms):
+            terms.findings.warnings.append(
+                f"Each replica of {name_of(service)} gets its own node's {', '.join(paths)}, which may be empty."
+            )
+        else:
+            placed.append(service)
+    places = place_folders(view, after, placed, terms.survey, terms.findings)
+    for service in services:
+        follow_plain_binds(view, service, terms, places)
+    for path, nodes in places.items():
+        terms.records[path] = folder_record(after, path, nodes, changes.now)
 
 
 def _answer(terms: MountTerms, reply: Message) -> None:
@@ -184,7 +213,8 @@ def _objections(view: View, service: Service, terms: MountTerms) -> list[str]:
         if in_use.mounts == service.spec.task.container.mounts:  # a release that never started has no data to hide
             old = in_use
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
-    out_of_reach = folders_out_of_reach(view, service) if terms.survey is None else ()
+    is_placed_anew = terms.deployed is not None and terms.survey is not None
+    out_of_reach = () if is_placed_anew else folders_out_of_reach(view, service)
     left = (
         f"Service {name_of(service)} may no longer run on {view.name_of_node(node_id)}, which has its folder {path}."
         for path, node_id in ties_out_of_reach(view, service)

@@ -14,6 +14,7 @@ from enum import Enum, auto
 from swarm_api.kinds import CONFIG, SECRET
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import shared_service
+from swarm_api.states import is_folder
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.access.changes import changes_access
@@ -97,6 +98,8 @@ def mode_of(change_set: ChangeSet, view: View) -> Mode:
         return Mode.REMOVES_DATA if any(change.delete for change in changes) else Mode.INDEPENDENT
     for change in changes:
         if change.delete or change.object.network.pending_delete or change.object.network.spec.ipam:
+            return Mode.EXCLUSIVE
+        if is_folder(change.object.volume):  # the place of one folder decides those of others
             return Mode.EXCLUSIVE
         service = change.object.service
         known = view.services.get(change.id)

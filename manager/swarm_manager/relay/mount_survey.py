@@ -1,12 +1,12 @@
-"""Before a deploy or a move is decided, asks the nodes what they have of the folders and volumes that it names."""
+"""Before a spec or a move is decided, asks the nodes what they have of the folders and volumes that it names."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Any
 
 from google.protobuf.message import DecodeError
-from swarm_api.control_pb2 import DeployStackRequest, MoveVolumesRequest
+from swarm_api.control_pb2 import DeployStackRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME
 from swarm_api.node_volumes_pb2 import (
@@ -27,10 +27,14 @@ from swarm_manager.control.preparation import Prepared
 from swarm_manager.control.service_checks import refuse_privileges
 from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.volumes import lost_volumes
+from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
+from swarm_manager.core.mounts.new_binds import new_paths
 from swarm_manager.core.mounts.volume_settings import with_new_settings
+from swarm_manager.core.schedule.folders import bound_paths
 from swarm_manager.core.schedule.volumes import nodes_of_volume
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
@@ -42,7 +46,7 @@ MAX_FOLDERS = 1000  # of one deploy: every node looks for each
 
 
 class MountSurveyor:
-    """A step of `control/preparation.py`, which sets `mount_survey` for a deploy and `found_data` for a move.
+    """A step of `control/preparation.py`, which sets `mount_survey` for specs and `found_data` for a move.
 
     A client may give up an attempt before a slow node's time is over.  Its next attempt joins the same survey.
     """
@@ -59,9 +63,17 @@ class MountSurveyor:
         if isinstance(request, MoveVolumesRequest):
             with suppress(ManagerError):  # the decision refuses, on a state that is surely current
                 prepared.found_data = await self._ask_target(view, request)
-        if not isinstance(request, DeployStackRequest):
             return
-        question, node_ids = _question(view, request)
+        if isinstance(request, DeployStackRequest):
+            question, node_ids = _question(view, request.services)
+        elif _has_new_mounts(view, request.spec):
+            check_spec(request.spec)
+            verb = "update" if isinstance(request, UpdateServiceRequest) else "create"
+            require(view, [verb], SERVICE.noun, request.spec.annotations.name)
+            question, node_ids = _question(view, [request.spec])
+        else:
+            return
+        prepared.surveyed = view
         key = (request.request_id or new_id(), question.SerializeToString())
         if key not in self._surveys:
             reachable = [node_id for node_id in node_ids if why_lost(view, node_id) is None]
@@ -103,21 +115,30 @@ async def data_on_node(
     return [found for found in answer.found if found.name in names]
 
 
-def _question(view: View, request: DeployStackRequest) -> tuple[InspectMountSourcesRequest, set[str]]:
+def _has_new_mounts(view: View, spec: ServiceSpec) -> bool:
+    """Say whether a single service or container needs a survey. A leader before 0.4 would not keep to its result."""
+    if not spec.task.container.mounts or spec.task.one_off or cluster_version(view.cluster) < Release(0, 4):
+        return False
+    return bool(new_paths(view, spec)) or any(with_new_settings(view, spec))
+
+
+def _question(view: View, specs: Sequence[ServiceSpec]) -> tuple[InspectMountSourcesRequest, set[str]]:
     """Return what to ask, and which nodes.  A deploy without folders and without new settings asks none."""
     paths: set[str] = set()
     volumes: set[str] = set()
     node_ids: set[str] = set()
-    for spec in request.services:
+    for spec in specs:
         require(view, ["create", "update"], SERVICE.noun, spec.annotations.name)
         _refuse_forbidden_binds(view, spec)
-        paths.update(folders_to_place(spec))
+        paths.update(folders_to_place(spec), new_paths(view, spec))
         for mount, _ in with_new_settings(view, spec):
             if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
                 volumes.add(mount.source)
                 node_ids.update(nodes_of_volume(view, mount.source) if is_local(mount) else view.nodes)
     if len(paths) > MAX_FOLDERS:
         raise RefusedError(f"A deploy can bind at most {MAX_FOLDERS} folders of nodes; split the stack.")
+    if any(spec.task.HasField("standalone") for spec in specs):
+        paths |= {parent for path in paths for parent in near_parents(path)}
     question = InspectMountSourcesRequest(paths=sorted(paths), volumes=sorted(volumes))
     return question, set(view.nodes) if paths else node_ids
 
@@ -132,5 +153,5 @@ def _refuse_forbidden_binds(view: View, spec: ServiceSpec) -> None:
 
     existing = view.named(SERVICE, name)
     had = set() if existing is None else forbidden(existing.spec.task)
-    if folders_to_place(spec) and forbidden(spec.task) - had:
+    if bound_paths(spec.task) and forbidden(spec.task) - had:
         refuse_privileges(view, spec, existing)

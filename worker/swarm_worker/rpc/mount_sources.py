@@ -79,6 +79,7 @@ def _inspect_paths(paths: Iterable[str]) -> MountSources:
     table = Path("/proc/1/mounts" if runs_in_image() else "/proc/self/mounts").read_text(errors="replace")
     shared = on_shared_file_systems(real.values(), table)
     found.shared_paths.extend(path for path in real if real[path] in shared)
+    found.found.extend(map(identify_folder, found.paths))
     return found
 
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import canonical, data_folder, detour, folder_of
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker.tasks.pinned_binds import make_folder
@@ -43,7 +44,10 @@ def provide_sources(task: Task, hostname: str) -> None:
         if mount.type != Mount.TYPE_BIND or on_machine(mount.source).exists():
             continue
         is_only_node = mount.bind_create_on_only_node and task.on_only_node
-        if not (mount.bind_create_source or is_only_node or canonical(mount.source) in task.folders_to_make):
+        # An empty folder cannot stand for the files that a container read on its earlier node.
+        had_files = is_standalone(task) and task.replaces and mount.read_only and data_folder(mount)
+        is_asked_for = mount.bind_create_source and not had_files
+        if not (is_asked_for or is_only_node or canonical(mount.source) in task.folders_to_make):
             remedy = "create it there, or choose the node with a constraint such as node.hostname==NAME"
             if mount.bind_create_on_only_node and data_folder(mount):
                 remedy = f"deploy the stack again, {remedy}"

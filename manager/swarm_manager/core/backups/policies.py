@@ -107,7 +107,8 @@ def _candidates(view: View, volume: Volume, named: list[BackupSeries]) -> list[B
 
 def _has_changed_hands(view: View, folder: Volume, owner: str) -> bool:
     """Say whether the folder is left to other namespaces, whose data the owner of its backups must not get."""
-    if any(folder_user(owner) in copy.users for copy in folder.data):  # then the deploys say whose it is
+    is_placed = any(folder_user(owner) in copy.users for copy in folder.data)
+    if is_placed and not folder.of_containers:  # then the deploys say whose it is
         return False
     services = filter(None, (view.named(SERVICE, name) for copy in folder.data for name in services_of(copy)))
     mounting = (service for service in map(_as_admitted, services) if any(_mounts_of(service, folder)))
@@ -117,6 +118,8 @@ def _has_changed_hands(view: View, folder: Volume, owner: str) -> bool:
 def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:
     services = filter(None, (view.named(SERVICE, name) for name in services_of(copy)))
     mounts = [(service, mount) for service in map(_as_admitted, services) for mount in _mounts_of(service, volume)]
+    if is_folder(volume):  # a passing container is no reason to back up what it binds
+        mounts = [(service, mount) for service, mount in mounts if not service.spec.task.standalone.auto_remove]
     if any(mount.volume_driver_opts for _, mount in mounts):
         return None
     stated = [

@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import name_of
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.states import is_folder
 
 from swarm_manager.core.backups.policies import series_named
+from swarm_manager.core.schedule.folders import folder_user, machine_paths
 from swarm_manager.core.schedule.inherited_mounts import kept_for
 from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import copy_of
@@ -17,16 +19,27 @@ def renamed_records(view: View, container: Service, new_name: str) -> Iterator[V
     """Yield the records that change when the container gets this name."""
     old_name = name_of(container)
     mounted = (volume for mount in container.spec.task.container.mounts for volume in records_of(view, mount))
-    for known in {volume.id: volume for volume in (*mounted, *kept_for(view, container))}.values():
+    sockets = filter(None, (view.named(VOLUME, path) for path in machine_paths(container.spec.task)))
+    for known in {volume.id: volume for volume in (*mounted, *sockets, *kept_for(view, container))}.values():
         volume = copy_of(known)
         if volume.anonymous.service == old_name:
             volume.anonymous.service = new_name
         for copy in volume.data:
             users = (f"{new_name}/1" if user == f"{old_name}/1" else user for user in copy.users)
             copy.users[:] = list(dict.fromkeys(users))
+        if is_folder(volume):
+            _rename_user(volume, folder_user(old_name), folder_user(new_name))
         if volume != known:
             yield volume
         for series in map(copy_of, series_named(view, name_of(volume))):
             if series.spec.owner == old_name != name_of(volume):
                 series.spec.owner = new_name
                 yield series
+
+
+def _rename_user(folder: Volume, old: str, new: str) -> None:
+    """The container keeps its own places, and gets none of an earlier one that had its new name."""
+    for copy in list(folder.data):
+        copy.users[:] = [new if user == old else user for user in copy.users if user != new]
+        if not copy.users:
+            folder.data.remove(copy)

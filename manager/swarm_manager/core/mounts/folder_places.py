@@ -30,6 +30,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
+from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
@@ -41,9 +42,6 @@ from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
-_NAMED_NODES = 5  # in one sentence
-
-Nodes = frozenset[str]
 #: By path and name of a service, the nodes on which it has the folder; none when the folder does not hold it.
 Places = dict[str, dict[str, Nodes]]
 
@@ -70,7 +68,7 @@ def place_folders(before: View, after: View, services: Sequence[Service], survey
 def folders_out_of_reach(view: View, service: Service) -> Iterator[str]:
     """Yield a sentence for each recorded folder whose nodes the service's new constraints exclude.
 
-    This is for updates and rollbacks, which ask no node and so cannot give a folder another place.
+    This is for updates and rollbacks, which may ask no node.
     """
     old = view.services.get(service.id)
     if old is None or old.spec.task.placement == service.spec.task.placement:
@@ -111,7 +109,15 @@ def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Times
         if names:
             record.data.append(known.get(node_id) or Copy(node_id=node_id, created_at=now, state=Copy.STATE_PLANNED))
             record.data[-1].users[:] = sorted(names)
+            record.data[-1].only_found &= not any(node_id in nodes for nodes in places.values())
     return record
+
+
+def first_task(service: Service) -> Task:
+    """Return as much of the service's first task as the scheduler's filters read."""
+    task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task, slot=1)
+    task.endpoint.spec.CopyFrom(service.spec.endpoint)
+    return task
 
 
 def _groups(services: Sequence[Service]) -> Iterator[list[Service]]:
@@ -160,6 +166,7 @@ class _FolderPlacer:
     def __init__(self, before: View, after: View, survey: Survey, findings: Findings) -> None:
         self.places: Places = {}
         self._before, self._view, self._findings = before, after, findings
+        self._survey = survey
         self._answered = frozenset(survey.keys() & set(after.nodes))
         self._silent = frozenset(after.nodes) - self._answered
         self._found = {node_id: set(survey[node_id].paths) for node_id in self._answered}
@@ -196,8 +203,7 @@ class _FolderPlacer:
 
     def _member(self, service: Service) -> _Member:
         spec, rules = service.spec, NodeRules(service)
-        task = Task(service_id=service.id, service_annotations=spec.annotations, spec=spec.task, slot=1)
-        task.endpoint.spec.CopyFrom(spec.endpoint)
+        task = first_task(service)
         admitted = frozenset(node.id for node in self._view.nodes.values() if rules.admit(node))
         for source, with_data in nodes_with_data(self._view, task):
             if not source.startswith("/"):  # the places of folders are being decided
@@ -225,12 +231,23 @@ class _FolderPlacer:
                 return None
         if len(own) == 1 and (own <= found | self._silent or not found):
             return own
-        recorded = recorded_nodes(self._view, path)
-        if not (own or is_used) and (in_use := recorded & (found | self._silent)):
-            return in_use if len(in_use) == 1 else found | in_use
+        if not (own or is_used) and (with_data := self._data_of_others(path)):
+            return with_data
         # What the only node has is its own, if the service writes there: nodes that join later lack it.
         is_everywhere = found == self._answered and len(found) > int(writes)
         return None if is_everywhere else found | (own & self._silent)
+
+    def _data_of_others(self, path: str) -> Nodes:
+        """Return where a path that is new to a service is in use, or has files while other nodes have it empty."""
+        facts = PathFacts(self._view, self._survey, path)
+        possible = facts.found | self._silent
+        written = frozenset(data.node_id for data in written_copies(self._view, path))
+        if in_use := written & possible:
+            return in_use if len(in_use) == 1 else facts.filled | in_use
+        if facts.filled:
+            return facts.filled if facts.empty else frozenset()
+        related = recorded_nodes(self._view, path) | facts.written_inside | facts.written_around
+        return related & (possible if facts.empty else self._silent)
 
     def _on_removed_nodes(self, service: str, path: str) -> list[Copy]:
         """Return the service's copies of the folder if no node of the cluster has one."""
@@ -356,6 +373,11 @@ class _FolderPlacer:
                 f"Service {service} does not get the folder {path} that it had on the removed node "
                 f"{place_of(self._view, own[0])}, unless that machine joins again first."
             )
+        elif not recorded_nodes(self._view, path) and (lost := written_copies(self._view, path)):
+            self._findings.warnings.append(
+                f"Service {service} does not get the files that {path} has on the removed node "
+                f"{place_of(self._view, lost[0])}."
+            )
 
     def _warn_if_apart(self, chosen: Mapping[str, Sequence[Nodes]]) -> None:
         for path, own in chosen.items():
@@ -367,8 +389,7 @@ class _FolderPlacer:
                 )
 
     def _names(self, nodes: Nodes) -> str:
-        names = sorted(map(self._view.name_of_node, nodes))
-        return ", ".join(names) if len(names) <= _NAMED_NODES else f"{len(names)} nodes"
+        return node_names(self._view, nodes)
 
 
 def _nodes_with(paths_by_node: Mapping[str, set[str]], path: str) -> Nodes:

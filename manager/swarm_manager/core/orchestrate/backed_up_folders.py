@@ -24,7 +24,7 @@ from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, checks_data, copy_on
 from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.folder_ties import holds_slots, tie, tied_slots, untie
-from swarm_manager.core.schedule.folders import held_folders
+from swarm_manager.core.schedule.folders import held_folders, recorded_nodes
 from swarm_manager.core.schedule.volumes import MAX_USERS
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -63,10 +63,11 @@ def record_folders(txn: PlanningTransaction, service_id: str) -> None:
             for copy in list(folder.data):
                 untie(folder, copy, name_of(service))
         if folder.data != known.data:
-            _store(txn, folder)
+            store_folder(txn, folder)
 
 
-def _store(txn: PlanningTransaction, folder: Volume) -> None:
+def store_folder(txn: PlanningTransaction, folder: Volume) -> None:
+    """Store a new or changed record, or delete one without copies."""
     if not folder.data:
         txn.delete(VOLUME.number, folder.id)
         return
@@ -135,9 +136,12 @@ def _inherit_ties(view: View, service: Service, folder: Volume) -> None:
     """Give a new service the copies of those whose place it takes."""
     name = name_of(service)
     rules = NodeRules(service)
+    placed = recorded_nodes(view, name_of(folder), name) if is_standalone(service) else frozenset()
     taken = {0}.union(*(tied_slots(copy, name) for copy in folder.data))
     for copy in sorted(folder.data, key=lambda copy: -ns(copy.created_at)):
         if copy.node_id in view.nodes and not rules.allow(view.nodes[copy.node_id]):
+            continue
+        if placed and copy.node_id not in placed:
             continue
         formers = (other for other in services_of(copy) if _may_replace(view, service, other))
         for slot in sorted({slot for former in formers for slot in tied_slots(copy, former)} - taken):

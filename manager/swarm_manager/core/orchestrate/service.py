@@ -21,6 +21,7 @@ from swarm_api.states import is_standalone
 from swarm_manager.core.allocate.allocator import allocate_service
 from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes
 from swarm_manager.core.orchestrate.backed_up_folders import record_folders
+from swarm_manager.core.orchestrate.container_folders import adopt_folders, release_folders
 from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
@@ -42,7 +43,10 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     record_folders(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
+        adopt_folders(txn, service)
         keep_container(txn, service)
+        if service_id not in txn.services:
+            release_folders(txn, service)
         return
     if service is None or service.pending_delete:
         reap_service(txn, service_id, service)

@@ -3,21 +3,50 @@
 A deploy decides on which nodes a service has a folder (`core/mounts/folder_places.py`), and records that as a volume
 whose name is the path.  The record binds only the services that it names: for another one, the same path may mean
 another node's folder.  Without a record a task may go anywhere, and a node that lacks the path rejects it.
+A container gets its record when it is created (`core/mounts/container_folders.py`).
 A folder with backups holds its service in any case (`folder_ties.py`).
 """
 
+import re
 from collections.abc import Iterator
 
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.host_paths import canonical, data_folder
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import sharing
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import PATH_KIND_SHARED, Mount
 
 from swarm_manager.core.schedule.copies import Copy, copies_of, is_of_machine
 from swarm_manager.core.schedule.folder_ties import is_tied, tied_copies, tied_slots
 from swarm_manager.core.state.snapshot import View
+
+#: Programs and the engine's files, which people bind without `ro` although they only read them.
+_OF_THE_SYSTEM = re.compile(
+    r"(/usr|/usr/local)?/(s?bin|lib|lib64|libexec)(/.*)?|/(boot|usr|etc/os-release|var/lib/docker(/containers|/volumes)?)"
+)
+_SOCKET_OR_DEVICE = re.compile(r"(?!/run/docker\.sock$)(/(run|dev)/.+|.+\.sock)")
+
+
+def machine_paths(spec: TaskSpec) -> list[str]:
+    """Return a container's sockets and devices. They hold no data, but may exist on some nodes only."""
+    if not spec.HasField("standalone"):
+        return []
+    paths = (canonical(mount.source) for mount in spec.container.mounts if mount.type == Mount.TYPE_BIND)
+    return list(filter(_SOCKET_OR_DEVICE.fullmatch, paths))
+
+
+def bound_paths(spec: TaskSpec) -> dict[str, bool]:
+    """Return the paths that the task binds and that may differ among nodes, each with whether it keeps data there."""
+    found = dict.fromkeys(machine_paths(spec), False)
+    for mount in spec.container.mounts:
+        path = data_folder(mount)
+        if path and "{{" not in path:
+            writes = not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
+            found[path] = found.get(path, False) or writes
+    return found
 
 
 def folder_user(service: str) -> str:
@@ -36,12 +65,27 @@ def recorded_nodes(view: View, path: str, service: str | None = None) -> frozens
 
 def held_folders(view: View, service: str, spec: TaskSpec) -> Iterator[tuple[str, frozenset[str]]]:
     """Yield each folder that holds the service, with the nodes that have it."""
+    owner = owner_of(service, spec)
     for mount in spec.container.mounts:
-        if (path := _tracked_path(mount)) and (nodes := recorded_nodes(view, path, owner_of(service, spec))):
-            # A pinned service follows its constraint, but not to a machine that took the name of a lost one.
-            is_held = mount.bind_create_on_only_node or all(map(view.node_is_gone, nodes))
-            if is_held:
-                yield path, nodes
+        nodes = frozenset(copy.node_id for copy in _placed_copies(view, owner, mount) if copy.node_id in view.nodes)
+        if not nodes:
+            continue
+        # A pinned service follows its constraint, but not to a machine that took the name of a lost one.
+        is_held = mount.bind_create_on_only_node or spec.HasField("standalone") or all(map(view.node_is_gone, nodes))
+        if is_held or _may_stay(view, owner, spec, nodes):
+            yield data_folder(mount), nodes
+    for path in machine_paths(spec):
+        if nodes := recorded_nodes(view, path, owner):
+            yield path, nodes
+
+
+def _may_stay(view: View, name: str, spec: TaskSpec, nodes: frozenset[str]) -> bool:
+    """Say whether the service's mode and constraints let it keep to these nodes."""
+    service = view.named(SERVICE, name)
+    if service is not None and is_on_every_node(service.spec):
+        return False
+    constraints = parse_constraints(spec.placement.constraints, skip_unreadable=True)
+    return any(all(rule.soft or rule.matches(view.nodes[node_id]) for rule in constraints) for node_id in nodes)
 
 
 def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterator[tuple[str, frozenset[str]]]:
@@ -57,7 +101,8 @@ def _copies_of_slot(view: View, path: str, service: str, slot: int) -> list[Copy
 
 def folders_to_make(view: View, task: Task) -> list[str]:
     """Return the paths that the task's node makes: those that a deploy has placed, and those that await a dump."""
-    placed = [path for path, _ in held_folders(view, task.service_annotations.name, task.spec)]
+    made = {data_folder(mount) for mount in task.spec.container.mounts if _makes_source(mount)}
+    placed = [path for path, _ in held_folders(view, task.service_annotations.name, task.spec) if path in made]
     for mount in task.spec.container.mounts:
         for path, copy in folder_copies(view, task, mount):
             if copy.node_id == task.node_id and copy.state == Copy.STATE_PLANNED and is_tied(copy):
@@ -73,12 +118,22 @@ def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
         own = [copy for copy in own if is_of_machine(view, copy, task.node_id)]
     if own:
         return [(data_folder(mount), copy) for copy in own]
-    path, user = _tracked_path(mount), folder_user(owner)
-    return [(path, copy) for copy in copies_of(view, view.named(VOLUME, path)) if user in copy.users]
+    return [(data_folder(mount), copy) for copy in _placed_copies(view, owner, mount)]
 
 
-def _tracked_path(mount: Mount) -> str:
-    return data_folder(mount) if mount.bind_create_on_only_node or mount.bind_create_source else ""
+def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
+    """Return the copies of the mount's folder on which the service was placed."""
+    folder = view.named(VOLUME, data_folder(mount))
+    if folder is None or not (folder.of_containers or _makes_source(mount)):
+        return []
+    copies = [copy for copy in copies_of(view, folder) if folder_user(service) in copy.users]
+    # A container's folder may be recorded before its node says that it lies on a file server.
+    is_shared = len(copies) == 1 and copies[0].path_kind == PATH_KIND_SHARED and not copies[0].only_found
+    return [] if is_shared and folder.of_containers and not mount.bind_create_on_only_node else copies
+
+
+def _makes_source(mount: Mount) -> bool:
+    return mount.bind_create_on_only_node or mount.bind_create_source
 
 
 def owner_of(service: str, spec: TaskSpec) -> str:
