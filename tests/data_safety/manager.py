@@ -12,12 +12,15 @@ from swarm_api.node_volumes_pb2 import (
     EraseVolumeResponse,
     IdentifyDataRequest,
     IdentifyDataResponse,
+    InspectMountSourcesRequest,
+    MountSources,
 )
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.volumes_pb2 import RestoreVolumeRequest
 from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.orchestrate import volume_moves
 from swarm_manager.core.orchestrate.data_search import answered, questions
 from swarm_manager.core.state.machine import Outcome
@@ -58,7 +61,8 @@ class Manager:
     def __init__(self, world: World, loop: asyncio.AbstractEventLoop) -> None:
         self._world, self._run = world, loop.run_until_complete
         self._store = _Store(world)
-        self._servicers: list[object] = [ControlRpcs(self._store, [MountSurveyor(self)])]
+        steps = [MountSurveyor(self)]
+        self._servicers: list[object] = [ControlRpcs(self._store, steps), StandaloneRpcs(self._store, steps)]
         self._backup: set[str] = set()
         self._looked_at = -1
         world.leader_work = self._moves
@@ -93,8 +97,12 @@ class Manager:
         if method == "EraseVolume":
             held_by = host.erase(EraseVolumeRequest.FromString(first).volume)
             yield EraseVolumeResponse(held_by=held_by).SerializeToString()
-        elif method == "InspectMountSources":  # the model has no folders, and its volumes have no settings
-            yield b""
+        elif method == "InspectMountSources":  # the model's volumes have no settings
+            asked = InspectMountSourcesRequest.FromString(first).paths
+            sources = MountSources(paths=[path for path in asked if path in host.disk])
+            if hasattr(sources, "found"):  # 0.3 lacks it
+                sources.found.extend(map(host.identify, sources.paths))
+            yield sources.SerializeToString()
         elif method == "IdentifyData":
             found = map(host.identify, IdentifyDataRequest.FromString(first).names)
             yield IdentifyDataResponse(found=found).SerializeToString()

@@ -80,8 +80,10 @@ def play(steps: Sequence[Step], seed: int, kind: type["Run"] | None = None) -> "
 class Run:
     """A step that makes no sense at its moment does nothing, so that any part of a sequence is a sequence."""
 
+    world_type = World
+
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.world = World()
+        self.world = self.world_type()
         self._manager = Manager(self.world, loop)
         self._project = Project(self.world, self._manager)
         self.remedies = Remedies(self.world, self._manager, self._project)

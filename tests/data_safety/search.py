@@ -3,6 +3,7 @@
 scripts/soak data --seeds 5000
 scripts/soak data --releases --seeds 1000
 scripts/soak data --backups --seeds 1000
+scripts/soak data --containers --seeds 1000
 scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; heal n1'
 """
 
@@ -13,7 +14,7 @@ from importlib import import_module
 from random import Random
 from typing import Any
 
-from tests.data_safety import backup_run
+from tests.data_safety import backup_run, container_run
 from tests.data_safety.run import Run, Step, parse, play
 from tests.data_safety.world import HOSTS
 
@@ -55,12 +56,15 @@ _WORDS = {
 }
 
 
-def generate(seed: int, length: int = 12, *, releases: bool = False, backups: bool = False) -> list[Step]:
+def generate(
+    seed: int, length: int = 12, *, releases: bool = False, backups: bool = False, containers: bool = False
+) -> list[Step]:
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
     first, episodes, choices = "deploy db {volume} {mode} {option}", _EPISODES, _WORDS
-    if releases or backups:
-        theme = _releases() if releases else backup_run
+    if releases or backups or containers:
+        theme = container_run if containers else backup_run
+        theme = _releases() if releases else theme
         first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
     kinds = random.sample(episodes, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
@@ -75,6 +79,8 @@ def kind_of(steps: list[Step]) -> type[Run]:
     first = steps[0].command.split()[0] if steps else ""
     if first == "begin":
         return _releases().ReleaseRun
+    if first == "compose-up":
+        return container_run.ContainerRun
     return backup_run.BackupRun if first == "set-up" else Run
 
 
@@ -124,6 +130,7 @@ def main() -> int:
     parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
     parser.add_argument("--releases", action="store_true", help="bad releases, migrations and rollbacks")
     parser.add_argument("--backups", action="store_true", help="backups, restores, and lost nodes and clusters")
+    parser.add_argument("--containers", action="store_true", help="containers of Docker's API that bind folders")
     parser.add_argument("--steps", type=parse, help="play only this sequence")
     args = parser.parse_args()
     if args.steps:
@@ -131,7 +138,8 @@ def main() -> int:
         return 0
     failures = 0
     for seed in range(args.first, args.first + args.seeds):
-        if text := check(generate(seed, args.length, releases=args.releases, backups=args.backups), seed):
+        steps = generate(seed, args.length, releases=args.releases, backups=args.backups, containers=args.containers)
+        if text := check(steps, seed):
             failures += 1
             print(text, flush=True)
     print(f"{failures} of {args.seeds} sequences failed")

@@ -11,6 +11,7 @@ from tests.data_safety.search import check, generate
 
 SEEDS = 80  # `scripts/soak data` tries thousands
 RELEASE_SEEDS = 40
+CONTAINER_SEEDS = 25
 
 GUEST = "deploy db a 2; drain n1; deploy app a 1; activate n1"  # app.1 shares the copy of db.2
 RARE = {
@@ -42,6 +43,12 @@ def test_random_sequences(process: Pool, seed: int) -> None:
 @pytest.mark.parametrize("seed", range(RELEASE_SEEDS))
 def test_random_releases(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed, 8, releases=True), seed)):
+        pytest.fail(failure, pytrace=False)
+
+
+@pytest.mark.parametrize("seed", range(CONTAINER_SEEDS))
+def test_random_containers(process: Pool, seed: int) -> None:
+    if failure := process.apply(check, (generate(seed, 8, containers=True), seed)):
         pytest.fail(failure, pytrace=False)
 
 

@@ -1,0 +1,215 @@
+"""Containers of Docker's API that bind folders, as docker and compose make them.
+
+The user believes in one machine. So every container that starts must see all that was ever written below its path.
+"""
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+from posixpath import normpath
+
+from swarm_api.control_pb2 import CreateServiceRequest
+from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.host_paths import is_below, with_parents
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.standalone_pb2 import (
+    CreateContainerRequest,
+    RemoveContainerRequest,
+    SetContainerRunRequest,
+    UpdateContainerRequest,
+)
+from swarm_api.types_pb2 import FoundData, RestartPolicy
+from swarm_manager.core.state.objects import copy_of, is_assigned
+from swarm_manager.errors import RefusedError
+from swarm_worker.core import effects, events
+
+from tests.data_safety.host import Files, Host, Process
+from tests.data_safety.oracle import require
+from tests.data_safety.run import Run
+from tests.data_safety.world import World
+
+FIRST_EPISODE = "compose-up db {path}"
+EPISODES = (
+    "compose-up db {path}",
+    "compose-up {role} {path}",
+    "recreate db",
+    "recreate {role}",
+    "compose-down db; compose-up db {path}",
+    "compose-down db; compose-up renamed {path}",
+    "run-rm {path}",
+    "service-create {path}",
+    "docker-restart {role}",
+    "leftover {host} {path}",
+    "drain {host}; activate {host}",
+    "cut {host}; recreate db; heal {host}",
+    "cut {host}; run-rm {path}; heal {host}",
+    "reboot {host}",
+    "restart-daemon {host}",
+    "node-rm {host}; join {host}",
+    "failover {count}",
+    "sleep",
+)
+OF_EACH_MACHINE = ("/etc/localtime", "/var/run/docker.sock", "/proc", "/usr/bin/docker")
+WORDS = {"path": ("/app/data", "/app/data", "/app/data/", "/app", "/app/data/base", "/other")}
+
+
+class FolderHost(Host):
+    """Its disk has folders by their paths, and its engine starts a container more than once."""
+
+    def make(self, path: str) -> Files:
+        for folder in with_parents(normpath(path)):
+            self.disk.setdefault(folder, Files())
+        return self.disk[normpath(path)]
+
+    def rows_below(self, path: str) -> set[str]:
+        return {row for name, files in self.disk.items() if is_below(name, path) for row in files.rows}
+
+    def identify(self, name: str, prefix: str = "") -> FoundData:
+        found = super().identify(name, prefix)
+        found.is_empty &= not any(other.startswith(f"{name}/") for other in self.disk)
+        return found
+
+    def _answer(self, call: effects.Effect) -> events.Event:
+        match call:
+            case effects.Inspect(task_id, container_id):
+                return events.StepDone(task_id, events.Step.INSPECT, self.processes[container_id].container)
+            case effects.Reconfigure(task, container_id):
+                return events.StepDone(task.id, events.Step.RECONFIGURE, self.processes[container_id].container)
+        return super()._answer(call)
+
+    def _create(self, task: Task) -> events.Container:
+        task = copy_of(task)
+        for mount in task.spec.container.mounts:
+            mount.source = normpath(mount.source)
+            self.make(mount.source)
+        process = self.processes[super()._create(task).id]
+        process.container = replace(process.container, image_id="app")
+        return process.container
+
+
+class FolderWorld(World):
+    def __init__(self) -> None:
+        self.written: dict[str, set[str]] = defaultdict(set)
+        self._starts = count()
+        super().__init__()
+
+    def new_host(self, name: str) -> Host:
+        host = FolderHost(name, self._check_start)
+        host.make("/")
+        return host
+
+    def _check_start(self, host: FolderHost, process: Process) -> None:
+        row = f"start {next(self._starts)}"
+        process.container, process.is_stopping = replace(process.container, started_at=row), False
+        for mount in process.task.spec.container.mounts:
+            path, name = mount.source, process.task.service_annotations.name
+            wanted = {row for folder, rows in self.written.items() if is_below(folder, path) for row in rows}
+            lacks = f"{name} starts on {host.name} without the files of {path}"
+            require(wanted <= host.rows_below(path), "never empty in silence", lacks)
+            if not mount.read_only and path not in OF_EACH_MACHINE:
+                host.make(path).rows.add(row)
+                self.written[path].add(row)
+
+
+def binding(name: str, *binds: str, constraint: str = "") -> ServiceSpec:
+    """Return the spec of `docker run --restart always -v PATH[:ro]`."""
+    spec = ServiceSpec(annotations={"name": name}, task={"container": {"image": "app", "labels": {"role": name}}})
+    spec.task.restart.condition = RestartPolicy.CONDITION_ANY
+    spec.task.placement.constraints.extend(filter(None, [constraint]))
+    for number, bind in enumerate(binds):
+        path, _, mode = bind.partition(":")
+        spec.task.container.mounts.add(source=path, target=f"/{number}", read_only=bool(mode), bind_create_source=True)
+    return spec
+
+
+class ContainerRun(Run):
+    world_type = FolderWorld
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(loop)
+        self.request = self._manager.request
+        self._paths: dict[str, str] = {}
+        self._numbers = count()
+
+    def compose_up(self, name: str, path: str) -> bool:
+        """Create a container, or replace it as compose does. Return whether that worked."""
+        exists = name in self._paths
+        created = f"{next(self._numbers):012x}_{name}" if exists else name
+        if not self._create(binding(created, path)):
+            return False
+        if exists:
+            self.compose_down(name)
+            self.request(UpdateContainerRequest(container=created, name=name))
+        self._paths[name] = path
+        self.request(SetContainerRunRequest(container=name))
+        return True
+
+    def recreate(self, name: str) -> None:
+        if name in self._paths:
+            self.compose_up(name, self._paths[name])
+
+    def compose_down(self, name: str) -> None:
+        if self._paths.pop(name, None):
+            self.request(RemoveContainerRequest(container=name, force=True))
+
+    def run_rm(self, path: str) -> None:
+        spec = binding(name := f"once{next(self._numbers)}", path)
+        spec.task.ClearField("restart")
+        spec.task.standalone.auto_remove = True
+        if self._create(spec):
+            self.request(SetContainerRunRequest(container=name))
+            self.world.settle()
+            self.request(SetContainerRunRequest(container=name, action=SetContainerRunRequest.ACTION_STOP))
+
+    def docker_restart(self, name: str) -> None:
+        if name in self._paths:
+            with suppress(RefusedError):
+                self.request(SetContainerRunRequest(container=name, action=SetContainerRunRequest.ACTION_RESTART))
+
+    def service_create(self, path: str) -> None:
+        """After the removal of a node, a new service only gets a warning, and may start empty."""
+        self._settle()
+        if all(host.node_id in self.world.snapshot.nodes for host in self.world.hosts.values()):
+            spec = binding(f"service{next(self._numbers)}", path)
+            spec.replicated.replicas = 1
+            self.request(CreateServiceRequest(spec=spec))
+
+    def leftover(self, host: FolderHost, path: str) -> None:
+        host.make(path)
+
+    def _create(self, spec: ServiceSpec) -> bool:
+        """Docker's API waits for the node, and removes a container that finds none."""
+        name = spec.annotations.name
+        try:
+            self.request(CreateContainerRequest(spec=spec))
+        except RefusedError:
+            return False
+        self.world.settle()
+        view = self.world.snapshot
+        has_node = all(map(is_assigned, view.tasks_of_service(view.named(SERVICE, name).id).values()))
+        if not has_node:
+            self.request(RemoveContainerRequest(container=name))
+        return has_node
+
+    def _check_warning(self, *_: object) -> None:
+        """It is about the volumes of a stack."""
+
+    def _settle(self) -> None:
+        self.world.settle()
+
+    def recover(self) -> None:
+        """All machines return, and `up` must then work without any help."""
+        for host in self.world.hosts.values():
+            self.heal(host)
+            self.join(host)
+            self.activate(host)
+        self._manager.look_again()
+        self._settle()
+        for name, path in list(self._paths.items()):
+            require(self.compose_up(name, path), "convergence", f"{name} cannot be created again")
+            self._settle()
+            running = {process.task.service_id for host in self.world.hosts.values() for process in host.running()}
+            require(self.world.snapshot.named(SERVICE, name).id in running, "convergence", f"{name} does not run")
