@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import AsyncExitStack, aclosing, contextmanager, suppress
 
 import grpc
-from swarm_api.buildkit_pb2 import GatewaySolve, Solve
+from swarm_api.buildkit_pb2 import GatewaySolve, Prune, Solve
 from swarm_api.builds_pb2 import (
     BuildImageRequest,
     BuildImageResponse,
@@ -50,7 +50,7 @@ from swarm_manager.core.access.registries import is_labelled_builder, login_of, 
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
+from swarm_manager.errors import BadRequestError, DeniedError, RefusedError, UnavailableError
 from swarm_manager.relay import buildkit_calls as buildkit
 from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of
 from swarm_manager.relay.buildkit_bases import supply_bases
@@ -121,9 +121,21 @@ class BuildRpcs:
                 requests = buildkit.only_request(solve)
                 start.needs_slot = True  # the work begins here, and clients give earlier calls only seconds
             elif start.method == buildkit.PRUNE:
-                await stack.enter_async_context(self._audit.recorded(node, verb="prune build cache of"))
+                for answer in await self._prune(view, start, await buildkit.read_request(requests, Prune)):
+                    yield answer
+                return
             async for answer in await stack.enter_async_context(aclosing(self._relay(node, start, requests))):
                 yield answer
+
+    async def _prune(self, view: View, start: BuildKitCall, prune: Prune) -> list[CallBuildKitResponse]:
+        """Pass a prune to all nodes that work: any of them may have been the builder."""
+        nodes = list(filter(may_change(view), working_nodes(view)))
+        answers = []
+        async with self._audit.recorded(*nodes, verb="prune build cache of"):
+            for node in nodes:
+                with suppress(UnavailableError):
+                    answers += [answer async for answer in self._relay(node, start, buildkit.only_request(prune))]
+        return answers
 
     @contextmanager
     def _callers_builder(self, view: View, service: str) -> Iterator[Node]:

@@ -170,7 +170,7 @@ class ImageRpcs:
         """Delete records from the build caches of the nodes that the caller may update."""
         view = await self._store.catch_up()
         nodes = list(filter(may_change(view), view.nodes.values()))
-        async with self._audit.recorded(*nodes, verb="remove image from", program="the build cache"):
+        async with self._audit.recorded(*nodes, verb="prune build cache of"):
             answers = await ask_nodes(view, self._nodes, "PruneBuildCache", {node.id: request for node in nodes})
         for answer in answers:
             yield answer

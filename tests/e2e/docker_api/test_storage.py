@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.clients import ENGINE_SOCKET, Docker
+from testbed.clients import ENGINE_SOCKET, Docker, newest_docker
 
 IMAGE = "busybox:local"
 KINDS = {"container": "{{.Names}}", "network": "{{.Name}}", "volume": "{{.Name}}", "image": "{{.Repository}}"}
@@ -97,7 +97,10 @@ def test_prunes_delete_what_an_engine_deletes(docker, engine, tmp_path):
 
 
 @pytest.mark.soak
-def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, engine):
+@pytest.mark.parametrize("has_buildx", [True, False])
+def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, engine, has_buildx):
+    docker = Docker(docker.host, newest_docker(), has_buildx=has_buildx)
+
     def cached(word):
         caches = (replace(engine, host=host)("system", "df", "-v", "--format", "{{json .}}") for host in swarm.hosts)
         return any(word in cache for cache in caches)
@@ -108,5 +111,5 @@ def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, e
     docker("rmi", docker("build", "-q", "-", stdin=recipe.replace("WORD", "of-the-cluster")))
     docker("builder", "prune", "-af", "--filter", "until=1h")
     assert cached("of-the-cluster")
-    assert not docker("builder", "prune", "-af").endswith(" 0B")
+    assert docker("builder", "prune", "-af").split()[-1] != "0B"
     assert (cached("of-the-cluster"), cached("of-the-node")) == (False, True)

@@ -34,12 +34,13 @@ from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.folders import Storage
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.images.build_times import noting_build
-from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.storage import StorageRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
 MAX_BUILDS = 4
 _POLL_INTERVAL_S = 0.2
 _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
+_PRUNE = "/moby.buildkit.v1.Control/Prune"
 _PRUNE_ATTEMPTS = 30
 _PRUNE_INTERVAL_S = 1.0
 _BUILT_DIGEST = "containerimage.digest"  # the engine's id of the image
@@ -54,7 +55,7 @@ class _Client:
     at_end: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
 
-class BuildRpcs(ContainerRpcs):
+class BuildRpcs(StorageRpcs):
     """Every RPC of builds.proto."""
 
     _has_partial_context = False  # in the build cache
@@ -71,6 +72,8 @@ class BuildRpcs(ContainerRpcs):
         """Pass a client's call to BuildKit. A build has the same limits as in BuildImage."""
         start = (await anext(requests)).start
         messages = (request.message async for request in requests)
+        if start.method == _PRUNE:
+            messages = _only(await self._narrowed_prune(await anext(messages)))
         call = call_buildkit(self._engine, self._paths.run_dir, start, messages)
         async with self._counted(start), contextlib.aclosing(call) as answers:
             if start.HasField("build"):
@@ -193,6 +196,10 @@ class BuildRpcs(ContainerRpcs):
             if not _is_full(storage):
                 return
             await asyncio.sleep(_PRUNE_INTERVAL_S)
+
+
+async def _only(message: bytes) -> AsyncGenerator[bytes, None]:
+    yield message
 
 
 def _is_full(storage: Storage) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import cached_property
 
+from swarm_api.buildkit_pb2 import Prune
 from swarm_api.images_pb2 import MeasureStorageRequest, NodeStorage, PruneBuildCacheRequest
 
 from swarm_worker.engine.calls import storage
@@ -38,6 +39,14 @@ class StorageRpcs(ContainerRpcs):
         chosen = {record.id for record in own}.intersection(request.record_ids)
         deleted = await storage.prune_cache(self._engine, sorted(chosen), request)
         yield NodeStorage(build_cache=[record for record in own if record.id in deleted])
+
+    async def _narrowed_prune(self, request: bytes) -> bytes:
+        """Return a client's request to BuildKit for a prune, narrowed to the records of the cluster's builds."""
+        own = (await self._measure_storage(MeasureStorageRequest(build_cache=True))).build_cache
+        is_own = f'id~="^({"|".join(record.id for record in own)})$"'
+        prune = Prune.FromString(request)
+        prune.filters[:] = [f"{is_own},{given}" for given in prune.filters if given] or [is_own]
+        return prune.SerializeToString()
 
     @cached_property
     def _measuring(self) -> asyncio.Lock:
