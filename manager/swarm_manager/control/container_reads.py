@@ -56,10 +56,15 @@ class ContainerReadRpcs(ServicerBase):
     async def ListContainers(self, request: ListContainersRequest) -> ListContainersResponse:
         """Return the containers with these labels, the newest first."""
         view = await self._view()
-        chosen = [owner for owner in _owners(view) if _has_labels(owner, request)]
+        labels = dict(request.labels)
+        chosen = [owner for owner in _owners(view) if _has_labels(owner, labels)]
         chosen.sort(key=lambda owner: (ns(owner.meta.created_at), owner.id), reverse=True)
-        described = (describe(view, owner) for owner in chosen)
-        return ListContainersResponse(containers=(found for found in described if request.all or found.state in ACTIVE))
+        listed = ListContainersResponse()
+        for owner in chosen:
+            found = describe(view, owner)
+            if request.all or found.state in ACTIVE:
+                listed.containers.add().CopyFrom(found)
+        return listed
 
     async def WaitContainer(self, request: WaitContainerRequest) -> AsyncIterator[ClusterContainer]:
         """Send the container now, and again when the condition is met or the container is gone."""
@@ -123,8 +128,8 @@ def _owners(view: View) -> Iterator[Owner]:
             yield task
 
 
-def _has_labels(owner: Owner, request: ListContainersRequest) -> bool:
-    for key, wanted in request.labels.items():
+def _has_labels(owner: Owner, wanted_labels: dict[str, str]) -> bool:
+    for key, wanted in wanted_labels.items():
         spec = owner.spec.task if isinstance(owner, Service) else owner.spec
         labels = spec.container.labels if key in spec.container.labels else spec.standalone.image_labels
         if key not in labels or wanted not in ("", labels[key]):

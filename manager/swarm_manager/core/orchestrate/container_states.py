@@ -32,7 +32,10 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
     if isinstance(owner, Task):
         found = ClusterContainer(name=container_name(owner), task=owner, ports=owner.status.host_ports)
     else:
-        found = ClusterContainer(name=docker_name(owner), service=owner, task=task_of(view, owner))
+        found = ClusterContainer(name=docker_name(owner))
+        found.service.CopyFrom(owner)  # the constructor would serialize it and parse it again
+        if (task := task_of(view, owner)) is not None:
+            found.task.CopyFrom(task)
         found.service.ClearField("history")
         found.service.ClearField("previous_spec")
     found.id, found.state = hex_id(owner.id), _state(view, found.task)

@@ -53,7 +53,8 @@ class Listing:
 
     def _key(self, container: ClusterContainer) -> bytes:
         digest = hashlib.sha256(container.SerializeToString(deterministic=True))
-        for wanted in spec_of(container).networks:
-            network = self._networks.get(wanted.target)
+        network_ids = [wanted.target for wanted in spec_of(container).networks]
+        network_ids += [joined.network_id for joined in container.task.networks]
+        for network in map(self._networks.get, network_ids):
             digest.update(b"/" if network is None else b"/%d" % network.meta.version.index)
         return digest.digest()

@@ -9,7 +9,9 @@ from swarm_api.containers_pb2 import HealthLog
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.routes import containers
+from swarm_manager.http.docker.translate.container_shapes import CONFIG, HOST_CONFIG
 
 from tests.unit.manager.docker_api.test_container_translation import inspected, translated
 
@@ -150,3 +152,20 @@ async def test_the_listing_follows_a_change(api):
         (listed,) = await api.ok("GET", "/containers/json", all="1", filters='{"label": ["made"]}')
         await api.ok("POST", f"/containers/{listed['Id']}/rename", name=name)
     assert listed["Names"] == ["/second"]
+
+
+def test_notes_do_not_hide_a_limit_that_was_changed_in_another_way():
+    spec, _ = translated(HostConfig={"CpuQuota": 50_000})
+    spec.task.resources.limits.nano_cpus = 10**9
+    assert {"CpuQuota": 0, "NanoCpus": 10**9}.items() <= inspected(spec)["HostConfig"].items()
+
+
+@pytest.mark.parametrize("value", [None, -1, "", "a:b:c", [], [""], [None], [{}], {}, {"": None}, True])
+def test_any_value_of_any_field_is_refused_or_can_be_shown(value):
+    bodies = [*({name: value} for name in CONFIG), *({"HostConfig": {name: value}} for name in HOST_CONFIG)]
+    for body in bodies:
+        try:
+            spec, _ = translated(dict.fromkeys(("", "a"), ClusterContainer()), **body)
+        except BadRequestError:
+            continue
+        assert inspected(spec)["Config"]["ExposedPorts"]["80/tcp"] == {}, body

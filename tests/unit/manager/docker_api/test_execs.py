@@ -60,8 +60,13 @@ async def test_a_command_runs_once_and_a_lost_node_is_no_success(
     assert (await api.send("POST", f"{path}/start"))[0] == 409
 
 
+async def test_options_of_the_client_itself_are_ignored(api: Api) -> None:
+    created = await api.ok("POST", "/containers/c/exec", {"cmd": ["true"], "Env": None, "id": "c"})
+    await api.ok("POST", f"/exec/{created['Id']}/start", {"Detach": True, "hijack": True, "stdin": True})
+
+
 @pytest.mark.parametrize(
-    "fields", [{"Cmd": []}, {"DetachKeys": "ctrl-1"}, {"ConsoleSize": [1]}, {"ConsoleSize": [-1, 1]}, {"Unknown": 1}]
+    "fields", [{"Cmd": []}, {"DetachKeys": "ctrl-1"}, {"ConsoleSize": [1]}, {"ConsoleSize": [-1, 1]}]
 )
 async def test_a_bad_command_is_refused(api: Api, fields: dict[str, object]) -> None:
     assert (await api.send("POST", "/containers/c/exec", {"Cmd": ["true"], **fields}))[0] == 400

@@ -80,8 +80,11 @@ def endpoints_json(container: ClusterContainer, spec: TaskSpec, notes: Notes, ne
     """Return a container's endpoints by the names of their networks."""
     shown = {}
     has_only_default = not spec.networks and notes.host.get("NetworkMode", "") in DEFAULT_MODES
-    if has_only_default or BRIDGE in notes.endpoints:
-        shown[BRIDGE] = _in_engine_network(container, BRIDGE, notes)
+    if has_only_default or BRIDGE in notes.endpoints or container.task.status.container.run.HasField("bridge"):
+        default = _in_engine_network(container, BRIDGE, notes) | _ingress_addresses(container, networks)
+        # A container that joins a network before its first start is made again, without the default one.
+        if has_only_default or default["IPAddress"] or container.state not in WITH_ADDRESSES:
+            shown[BRIDGE] = default
     for wanted in spec.networks:
         if wanted.target in ENGINE_NETWORKS:
             shown[wanted.target] = _in_engine_network(container, wanted.target, notes)
@@ -104,6 +107,15 @@ def _in_engine_network(container: ClusterContainer, name: str, notes: Notes) -> 
             "MacAddress": bridge.mac_address,
         }
     return shown
+
+
+def _ingress_addresses(container: ClusterContainer, networks: Mapping[str, Network]) -> Json:
+    """Return the addresses of a container with published ports, which is in the ingress network instead of `bridge`."""
+    for joined in container.task.networks:
+        network = networks.get(joined.network_id)
+        if network is not None and network.spec.ingress:
+            return _addresses(container, network) | {"NetworkID": hex_id(BRIDGE)}
+    return {}
 
 
 def _addresses(container: ClusterContainer, network: Network) -> Json:

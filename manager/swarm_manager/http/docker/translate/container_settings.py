@@ -34,7 +34,24 @@ def written_host_config(spec: TaskSpec, notes: Notes) -> Json:
     # The notes of release 0.3 do not say which mounts were written as `Mounts`.
     others = {*bind_options(notes), *(target.rstrip("/") for target in notes.host.get("Tmpfs") or ())}
     shown["Mounts"] = [mount for mount in shown.get("Mounts", ()) if mount.get("Target", "").rstrip("/") not in others]
-    return dict(shaped(HOST_CONFIG, _without_empty(shown) | notes.host))
+    host = _without_empty(shown) | notes.host
+    if not _has_limits_of(Fields(host), spec):  # a gRPC client has changed them, and left the notes
+        host |= {name: shown.get(name) for name in UPDATE}
+    return dict(shaped(HOST_CONFIG, host))
+
+
+def _has_limits_of(host: Fields, spec: TaskSpec) -> bool:
+    meant = TaskSpec()
+    try:
+        tables.read_resources(host, meant.resources)
+        meant.restart.CopyFrom(tables.read_restart(host.child("RestartPolicy")))
+    except BadRequestError:
+        return False
+    return (
+        tables.show_limits(meant) == tables.show_limits(spec)
+        and host.raw("CpuShares") == spec.container.cpu_shares
+        and host.text("CpusetCpus") == spec.container.cpuset_cpus
+    )
 
 
 def bind_options(notes: Notes) -> dict[str, str]:
