@@ -55,9 +55,9 @@ def _bridge(inspected: Json) -> BridgeEndpoint | None:
         return None
     return BridgeEndpoint(
         address=joined["IPAddress"],
-        prefix_length=joined.get("IPPrefixLen"),
-        gateway=joined.get("Gateway"),
-        mac_address=joined.get("MacAddress"),
+        prefix_length=joined.get("IPPrefixLen") or 0,
+        gateway=joined.get("Gateway") or "",
+        mac_address=joined.get("MacAddress") or "",
     )
 
 

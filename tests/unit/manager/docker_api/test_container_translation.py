@@ -89,7 +89,7 @@ def test_bad_values_are_refused(host):
         translated(HostConfig=host)
 
 
-@pytest.mark.parametrize("noted", ["[", "[]", '{"Image": {"Env": 1}}'])
+@pytest.mark.parametrize("noted", ["[", "[]", '{"Image": {"Env": 1}}', '{"HostConfig": {"Memory": -5}}'])
 def test_foreign_client_data_do_not_break_listings(noted):
     spec, _ = translated(Cmd=["true"])
     spec.task.standalone.client_data = noted

@@ -5,6 +5,7 @@ from dataclasses import replace
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import UpdateContainerRequest
 
+from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.translate import container_config as tables
 from swarm_manager.http.docker.translate.container_notes import Notes, notes_of
 from swarm_manager.http.docker.translate.container_shapes import CONFIG, HOST_CONFIG, UPDATE
