@@ -56,6 +56,10 @@ def _state(view: View, task: Task) -> ClusterContainer.State.ValueType:
         return ClusterContainer.STATE_DEAD if is_standalone(task) else ClusterContainer.STATE_EXITED
     if task.status.state < TASK_STATE_STARTING:
         return ClusterContainer.STATE_CREATED
+    if container.run.stop_deferred:  # compose starts dead containers first, and no others if that fails
+        return ClusterContainer.STATE_EXITED
+    if container.run.phase == RunStatus.PHASE_RESTARTING and view.node_is_gone(task.node_id):
+        return ClusterContainer.STATE_DEAD
     if is_standalone(task) and container.run.phase in _OF_PHASE:
         return _OF_PHASE[container.run.phase]
     if view.node_is_gone(task.node_id):
@@ -86,7 +90,8 @@ def obstacle(view: View, service: Service, task: Task) -> str:
         return ""
     if run.update_error and is_settled(service, task):
         return run.update_error
-    if needs_another_node(view, service, task):  # the next plan tells whether there is one
+    is_stopping = service.run.stopped and (is_away(view, task) or not is_assigned(task))
+    if is_stopping or needs_another_node(view, service, task):  # the next plan decides
         return ""
     if is_away(view, task) and not is_settled(service, task):
         return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
@@ -109,9 +114,11 @@ def is_deferred(view: View, service: Service, task: Task) -> bool:
     if service.pending_delete or not is_at_rest(service) or not task.id:
         return False
     if is_away(view, task):
+        if service.run.stopped:
+            return _state(view, task) != ClusterContainer.STATE_DEAD and task.run.stopped
         return not needs_another_node(view, service, task)
     if service.run.stopped:
-        return not is_assigned(task)
+        return not is_assigned(task) and task.run.stopped
     # One that removes itself is for a single command, which must not run long after its user has given up.
     return waits_for_node(view, task) and not service.spec.task.standalone.auto_remove
 

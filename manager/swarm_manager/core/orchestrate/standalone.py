@@ -13,7 +13,7 @@ Theory of operation
 """
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
-from swarm_api.objects_pb2 import RunStatus, Service, Task, Volume
+from swarm_api.objects_pb2 import ContainerStatus, RunStatus, Service, Task, Volume
 from swarm_api.states import has_ended, is_at_rest
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -39,6 +39,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS
 
 _SLOT = (1, "")
+_UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
 
 
 def task_of(view: View, service: Service) -> Task | None:
@@ -114,8 +115,8 @@ def _note_end(txn: PlanningTransaction, service: Service) -> Service:
 def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
     changed = copy_of(task)
     changed.run.CopyFrom(service.run)
-    if service.run.stopped and is_away(txn, task) and task.status.container.run.phase == RunStatus.PHASE_RUNNING:
-        changed.status.container.run.stop_deferred = True
+    if service.run.stopped and is_away(txn, task):
+        _defer_stop(txn, changed.status.container)
     if task.spec_version != service.spec_version and not service.pending_delete:
         _take_spec(txn, service, changed)
     if not claim_addresses(txn, changed) and not is_at_rest(changed):  # another container is still stopping
@@ -126,6 +127,14 @@ def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
         for attachment in changed.networks:
             if is_assigned(task) and attachment not in task.networks:
                 allocate_gateways(txn, attachment.network_id, {task.node_id})
+
+
+def _defer_stop(txn: PlanningTransaction, status: ContainerStatus) -> None:
+    """End the run for clients that wait for that. The node's next report replaces this."""
+    if status.run.phase in (RunStatus.PHASE_RUNNING, RunStatus.PHASE_RESTARTING) and not status.run.stop_deferred:
+        status.run.stop_deferred = True
+        status.run.finished_at = txn.now.ToJsonString()
+        status.exit_code = _UNKNOWN_EXIT_CODE
 
 
 def _take_spec(txn: PlanningTransaction, service: Service, task: Task) -> None:

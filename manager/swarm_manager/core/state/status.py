@@ -61,6 +61,8 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     status.pull = max(old.pull, reported.pull)
     if old.roll_call_ns > reported.roll_call_ns and not is_live(new):
         status.roll_call_ns = old.roll_call_ns
+    if status.container.run.stop_deferred:  # a daemon that has started again repeats what it was sent
+        status.container.run.stop_deferred = False
     status.ClearField("states")
     status.states.extend(old.states)
     record_state(status, now)

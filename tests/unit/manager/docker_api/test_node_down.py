@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import NETWORK, SERVICE
 from swarm_api.objects_pb2 import RunStatus
 from swarm_api.standalone_pb2 import CreateContainerRequest, WaitContainerRequest
@@ -18,6 +19,7 @@ from swarm_manager.control import container_reads
 from swarm_manager.core.invariants import violations
 from swarm_manager.core.orchestrate.standalone import task_of
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.status import merge_reports
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 
@@ -102,7 +104,7 @@ class Nodes:
 
 @pytest.fixture
 async def nodes(api, monkeypatch):
-    monkeypatch.setattr(container_reads, "PATIENCE_S", 0.0, raising=False)
+    monkeypatch.setattr(container_reads, "PATIENCE_S", 0.0)
     nodes = Nodes(api)
     work = asyncio.create_task(nodes.run())
     yield nodes
@@ -114,14 +116,14 @@ async def nodes(api, monkeypatch):
 async def test_a_start_runs_it_on_another_node_and_only_there(api, nodes, verbs):
     first = await nodes.lost()
     for verb in verbs:
-        assert await nodes.status() == "dead"
+        assert await nodes.status() == ("dead" if verb == verbs[0] else "exited")
         assert (await api.send("POST", f"/containers/a/{verb}"))[0] == 204
     assert await nodes.status() == "running"
     nodes.set_state(first.node_id, NODE_STATE_READY)
     assert nodes.running() == [nodes.task().id] != [first.id]
 
 
-@pytest.mark.parametrize(("verb", "status"), [("stop", "dead"), ("restart", "running")])
+@pytest.mark.parametrize(("verb", "status"), [("stop", "exited"), ("restart", "running")])
 async def test_a_call_outlasts_the_node_that_it_waits_for(api, nodes, verb, status):
     first = await nodes.started()
     nodes.silent.add(first.node_id)
@@ -162,6 +164,15 @@ async def test_a_stop_ends_the_wait_and_holds_when_the_node_returns(api, nodes, 
     assert (await nodes.status(), nodes.task().id, nodes.running()) == ("exited", first.id, [])
 
 
+async def test_any_report_of_the_node_ends_the_guess_that_it_has_stopped(api, nodes):
+    await nodes.lost()
+    await api.ok("POST", "/containers/a/stop")
+    task = nodes.task()
+    echo = TaskReport(task_id=task.id, status=task.status)
+    (change,) = merge_reports(api.store.snapshot, task.node_id, [echo], timestamp(nodes.now_ns))
+    assert not change.object.task.status.container.run.stop_deferred
+
+
 async def test_a_new_container_waits_for_the_node_with_its_data(api, nodes):
     first = await nodes.lost(volume="data")
     await api.ok("DELETE", "/containers/a", force="1")
@@ -169,6 +180,24 @@ async def test_a_new_container_waits_for_the_node_with_its_data(api, nodes):
     assert (await api.send("POST", "/containers/a/start"))[0] == 409
     nodes.set_state(first.node_id, NODE_STATE_READY)
     assert (await nodes.status(), nodes.task().node_id) == ("running", first.node_id)
+
+
+async def test_a_container_that_never_had_a_node_is_stopped_and_removed(api, nodes):
+    await nodes.lost(volume="data")
+    await api.ok("DELETE", "/containers/a", force="1")
+    await nodes.create(volume="data")
+    await api.send("POST", "/containers/a/start")
+    await api.ok("POST", "/containers/a/stop")
+    await api.ok("DELETE", "/containers/a")
+    assert (await api.send("GET", "/containers/a/json"))[0] == 404
+
+
+@with_any_policy
+async def test_a_fixed_address_goes_with_it(api, nodes, policy):
+    await api.ok("POST", "/networks/create", {"Name": "own", "IPAM": {"Config": [{"Subnet": "10.77.0.0/24"}]}})
+    await nodes.lost(policy, networks=[{"target": "own", "addresses": ["10.77.0.9"]}])
+    await api.ok("POST", "/containers/a/restart")
+    assert (await nodes.status(), nodes.task().networks[0].address) == ("running", "10.77.0.9")
 
 
 async def test_a_forced_removal_leaves_the_volume_of_a_dead_container(api, nodes):

@@ -26,7 +26,6 @@ from swarm_manager.http.docker.translate.volumes import volume_json
 
 #: Networks in Docker's form, by the target that a spec has for them.
 Networks = Mapping[str, Json]
-_UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
 
 
 class _Event(NamedTuple):
@@ -154,8 +153,6 @@ def _end(ran: Task, ended: Task, networks: Networks, *, is_stop: bool) -> Iterat
     for mount in _volume_mounts(ran):
         yield _volume_event(ran, "unmount", mount, {})
     exit_code = status.run.last_exit_code if _runs(ended) else status.exit_code
-    if status.run.stop_deferred:
-        exit_code = _UNKNOWN_EXIT_CODE
     duration_s = _seconds_between(ran.status.container.run.started_at, status.run.finished_at)
     yield _own(ended, "die", {"exitCode": str(exit_code), "execDuration": str(duration_s)})
     if is_stop:

@@ -11,6 +11,7 @@ from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.times import format_ns
 
 STATES = {number: name.removeprefix("STATE_").lower() for name, number in ClusterContainer.State.items()}
+_UNCONFIRMED = "Its node is down, and stops it when it returns, if it still runs."
 _UNITS_S = {"years": 365 * 86400, "months": 30 * 86400, "weeks": 7 * 86400, "days": 86400, "hours": 3600, "minutes": 60}
 
 
@@ -28,7 +29,7 @@ def state_json(container: ClusterContainer) -> Json:
         "OOMKilled": status.oom_killed,
         "Pid": status.pid if is_running else 0,
         "ExitCode": status.exit_code,
-        "Error": status.run.error or container.task.status.err,
+        "Error": _UNCONFIRMED if status.run.stop_deferred else status.run.error or container.task.status.err,
         "StartedAt": format_ns(started_ns),
         "FinishedAt": format_ns(finished_ns),
     }
