@@ -12,7 +12,6 @@ from swarm_api.builds_pb2 import BuildKitCall, BuildStart, CallBuildKitRequest, 
 from swarm_api.images.image_names import digest_of, listed_name, parse_image, spare_name
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.objects_pb2 import Node
-from swarm_api.project.dockerfile import Dockerfile
 from swarm_api.spec.validation_container import image_problems
 
 from swarm_manager.core.state.snapshot import View
@@ -33,9 +32,7 @@ async def supply_bases(view: View, nodes: NodeCalls, builder: Node, start: Build
     if not solve.frontend or is_remote or options.get("image-resolve-mode") == "pull":
         return
     text = await _read_dockerfile(nodes, builder, start, options)
-    arguments = {key.removeprefix(_ARGUMENT): value for key, value in options.items() if key.startswith(_ARGUMENT)}
-    dockerfile = await asyncio.to_thread(Dockerfile, text, arguments)
-    for base in sorted(dockerfile.images_of(options.get("target", "")))[:MAX_BASE_IMAGES]:
+    for base in await asyncio.to_thread(_bases_in, text, options):
         if "@" in base or any(image_problems(base)):
             continue
         name = listed_name(base)
@@ -45,6 +42,13 @@ async def supply_bases(view: View, nodes: NodeCalls, builder: Node, start: Build
         local_name = await _supply(view, nodes, builder, name)
         if local_name != name:
             options[replacement] = f"docker-image://{local_name}"
+
+
+def _bases_in(text: str, options: Mapping[str, str]) -> list[str]:
+    from swarm_api.project.dockerfile import Dockerfile
+
+    arguments = {key.removeprefix(_ARGUMENT): value for key, value in options.items() if key.startswith(_ARGUMENT)}
+    return sorted(Dockerfile(text, arguments).images_of(options.get("target", "")))[:MAX_BASE_IMAGES]
 
 
 async def _supply(view: View, nodes: NodeCalls, builder: Node, name: str) -> str:

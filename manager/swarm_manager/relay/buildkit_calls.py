@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
-from swarm_api.buildkit_pb2 import Solve
+from swarm_api.buildkit_pb2 import Solve, Solved
 from swarm_api.builds_pb2 import BuildKitCall, CallBuildKitRequest
 
 from swarm_manager.errors import BadRequestError
@@ -61,3 +61,15 @@ def image_names(solve: Solve) -> list[str]:
     """Return the names that a build gives to its image."""
     lists = (exporter.attributes.get("name", "") for exporter in image_exporters(solve))
     return list(dict.fromkeys(name for names in lists for name in names.split(",") if name))
+
+
+def with_image_id(solve: Solve, answer: bytes, image_id: str) -> bytes:
+    """Put the cluster's id of the image into a build's answer: with containerd's store, the engine has its own.
+
+    A pushed image keeps the digest that its registry knows.
+    """
+    if any(exporter.attributes.get("push", "false") != "false" for exporter in image_exporters(solve)):
+        return answer
+    solved = Solved.FromString(answer)
+    solved.results["containerimage.digest"] = image_id
+    return solved.SerializeToString()

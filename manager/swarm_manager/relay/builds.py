@@ -175,6 +175,7 @@ class BuildRpcs:
                     raise _BuildFailedError("failed")
         if answer.digest:
             answer.tags[:] = tags
+            answer.message = buildkit.with_image_id(solve, answer.message, answer.digest)
         return answer
 
     async def _relay(
