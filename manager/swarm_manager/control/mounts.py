@@ -213,8 +213,8 @@ def _objections(view: View, service: Service, terms: MountTerms) -> list[str]:
         if in_use.mounts == service.spec.task.container.mounts:  # a release that never started has no data to hide
             old = in_use
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
-    is_placed_anew = terms.deployed is not None and terms.survey is not None
-    out_of_reach = () if is_placed_anew else folders_out_of_reach(view, service)
+    is_placed_again = terms.deployed is not None and terms.survey is not None
+    out_of_reach = () if is_placed_again else folders_out_of_reach(view, service)
     left = (
         f"Service {name_of(service)} may no longer run on {view.name_of_node(node_id)}, which has its folder {path}."
         for path, node_id in ties_out_of_reach(view, service)

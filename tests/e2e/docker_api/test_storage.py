@@ -113,3 +113,11 @@ def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, e
     assert cached("of-the-cluster")
     assert docker("builder", "prune", "-af").split()[-1] != "0B"
     assert (cached("of-the-cluster"), cached("of-the-node")) == (False, True)
+
+
+def test_containers_find_the_folder_that_one_node_has(swarm, docker):
+    swarm.hosts[3].run(["sh", "-ec", "mkdir /var/lib/site; echo hello > /var/lib/site/index"])
+    swarm.hosts[0].run(["mkdir", "/var/lib/site"])
+    for bind in ("/var/lib/site/:/site", "/var/lib/site/index:/site/index:ro"):
+        assert docker("run", "--rm", "-v", bind, "busybox:local", "cat", "/site/index").strip() == "hello"
+    swarm.cli("volume", "rm", "--force", "/var/lib/site", "/var/lib/site/index")

@@ -2,9 +2,13 @@
 
 from pathlib import Path
 
+import pytest
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest
 from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest
+from swarm_api.objects_pb2 import Task
 from swarm_worker.rpc.mount_sources import on_shared_file_systems
+from swarm_worker.tasks.binds import provide_sources
+from swarm_worker.tasks.runtime import RefusedError
 
 from tests.unit.nodes_with_volumes import Node
 
@@ -23,9 +27,20 @@ async def test_only_what_exists_is_reported_and_a_folder_is_never_deleted(tmp_pa
     finally:
         await node.stop()
     assert found.paths == [folder]
+    assert [(data.name, data.is_empty) for data in found.found] == [(folder, True)]
     assert {name: dict(made.volume_driver_opts) for name, made in found.volumes.items()} == {"media": {"type": "nfs"}}
 
 
 def test_the_innermost_and_latest_file_system_counts() -> None:
     table = "auto /my\\040nas autofs rw 0 0\nnas:/ /my\\040nas nfs4 rw 0 0\n/dev/sdb /my\\040nas/disk ext4 rw 0 0\n"
     assert on_shared_file_systems(["/my nas/a", "/my nas/disk/a", "/my nastier"], table) == {"/my nas/a"}
+
+
+def test_a_container_that_moved_gets_no_empty_folder_for_the_files_that_it_read(tmp_path: Path) -> None:
+    mount = {"source": str(tmp_path / "html"), "read_only": True, "bind_create_source": True}
+    task = Task(replaces="earlier", spec={"standalone": {}, "container": {"mounts": [mount]}})
+    with pytest.raises(RefusedError, match="html does not exist on node n2"):
+        provide_sources(task, "n2")
+    task.replaces = ""
+    provide_sources(task, "n2")
+    assert (tmp_path / "html").is_dir()

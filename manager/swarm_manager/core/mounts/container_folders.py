@@ -4,7 +4,7 @@ Theory of operation
     Docker's clients believe in one machine, on which a path means the same files for every container.  They replace a
     container by one of another name, and have no way to consent to anything.  So the path alone decides, in this order:
     the node on which it has been written, those of written folders inside it, those that have files in it, and that of
-    a written folder around it.  A new folder is made beside its nearest parent, which is usually the user's project.
+    a written folder around it.  A new folder is made next to its nearest parent, usually the user's project.
 
     Only a constraint takes a container away from its files, with a warning.  If their node is lost, it is refused.
     The result is recorded as that of a deploy is (`folder_places.py`), and holds the container from then on.

@@ -46,7 +46,7 @@ def adopt_folders(txn: PlanningTransaction, container: Service) -> None:
 
 
 def release_folders(txn: PlanningTransaction, container: Service) -> None:
-    """Forget what nobody needs of a container that was deleted. The places of its folders outlive it."""
+    """Forget what no one needs of a container that was deleted. The places of its folders outlive it."""
     paths = bound_paths(container.spec.task)
     if not paths or txn.named(SERVICE, name_of(container)) is not None:
         return
