@@ -19,6 +19,7 @@ from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.engine.images import DockerImages
+from swarm_worker.engine.mac_addresses import correct_mac_addresses
 from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
@@ -131,11 +132,14 @@ class DockerRuntime:
             container = parse.container(inspected)
             is_new = container.phase is Phase.CREATED and any(in_place.network_changes(inspected, order, names))
             is_untouched = is_new and not client.diff(container_id) and not split_by_data(inspected)[0]
-        if is_untouched:  # only a new container gets the nodes' resolvers, and its MAC addresses on every engine
+        if is_untouched:  # only a new container gets the nodes' resolvers
             self.remove(container_id)
             return self.create(order)
         with _retried_without_network():
             in_place.update_networks(self._api, inspected, order, names)
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            connected = client.inspect_container(container_id)
+        correct_mac_addresses(connected, self._networks.is_ours)
         in_place.update_limits(self._api, inspected, spec.create_body(order, names, self._api.version)["HostConfig"])
         return container
 
@@ -222,13 +226,17 @@ class DockerRuntime:
 
     def _check_mac_addresses(self, inspected: spec.Json) -> None:
         """Refuse a container that other nodes cannot reach: they compute its MAC addresses, and do not ask for them."""
+        if naming.STANDALONE_LABEL in inspected["Config"]["Labels"]:
+            try:
+                correct_mac_addresses(inspected, self._networks.is_ours)
+            except RefusedError:
+                self.signal(inspected["Id"], "SIGKILL")  # it is not removed: its files are its user's
+                raise
+            return
         for name, joined in parse.endpoints(inspected).items():
             expected = mac_of(joined["IPAddress"])
             if self._networks.is_ours(name) and joined["MacAddress"] != expected:
-                if naming.STANDALONE_LABEL in inspected["Config"]["Labels"]:  # its files are its user's
-                    self.signal(inspected["Id"], "SIGKILL")
-                else:
-                    self.remove(inspected["Id"])
+                self.remove(inspected["Id"])
                 raise RefusedError(
                     f"Docker gave the container the MAC address {joined['MacAddress']} in the network {name}, and not "
                     f"{expected} as asked: other nodes could not reach it; use a version of Docker that was tested "

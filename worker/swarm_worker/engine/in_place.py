@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
-from swarm_worker.engine import parse, spec
+from swarm_worker.engine import spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, DockerApi
 from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.tasks.runtime import CreateOrder, RefusedError
@@ -51,10 +51,3 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
                 mac_address=mac,
             )
             despite_lost_first_network(client, connect)
-            endpoint = parse.endpoints(client.inspect_container(container_id)).get(name)
-            if endpoint and endpoint["MacAddress"] != mac:
-                client.disconnect_container_from_network(container_id, name)
-                raise RefusedError(
-                    "this node's Docker chooses the MAC address of a later connection, so other nodes could not reach "
-                    "it; name the network when you create the container"
-                )

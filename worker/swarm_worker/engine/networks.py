@@ -7,6 +7,7 @@ from typing import Any
 
 import docker.types
 from swarm_api import naming
+from swarm_api.addresses import mac_of
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
@@ -182,13 +183,19 @@ def _ipam_pool(pool: Pool) -> docker.types.IPAMPool:
 
 def _attachment(inspected: Json, network_ids: Mapping[str, str]) -> Attachment:
     interfaces = {
-        network_ids[name]: Interface(
-            joined["IPAddress"], joined["MacAddress"], joined.get("GlobalIPv6Address") or "", _names(inspected, joined)
-        )
+        network_ids[name]: _interface(inspected, joined)
         for name, joined in parse.endpoints(inspected).items()
         if name in network_ids
     }
     return Attachment(str(inspected["Id"]), int(inspected["State"]["Pid"]), interfaces)
+
+
+def _interface(inspected: Json, joined: Json) -> Interface:
+    address, mac = joined["IPAddress"], joined["MacAddress"]
+    interface = Interface(address, mac, joined.get("GlobalIPv6Address") or "", _names(inspected, joined))
+    if naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}):  # see mac_addresses.py
+        return interface._replace(mac=mac_of(address), first_mac=mac)
+    return interface
 
 
 def _names(inspected: Json, joined: Json) -> tuple[str, ...]:

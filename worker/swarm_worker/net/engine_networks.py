@@ -20,6 +20,7 @@ class Interface(NamedTuple):
     mac: str
     ipv6_address: str = ""
     names: tuple[str, ...] = ()  # of a container that is not a task: its name, then its aliases
+    first_mac: str = ""  # the engine's choice, if the worker replaces it; the link-local address stays that one's
 
 
 @dataclass(frozen=True)
@@ -29,11 +30,6 @@ class Attachment:
     container_id: str
     pid: int
     interfaces: Mapping[str, Interface]  # by network id
-
-    @property
-    def is_plain(self) -> bool:
-        """Whether it is not a task's."""
-        return any(interface.names for interface in self.interfaces.values())
 
 
 class Pool(NamedTuple):

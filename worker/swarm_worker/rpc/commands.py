@@ -59,7 +59,7 @@ class CommandRpcs(ContainerRpcs):
         # All who see the container get its events, and arguments may hold a password.
         program = " ".join(start.command).partition(" ")[0][:_MAX_EVENT_TEXT]
         for action in ("exec_create", "exec_start"):
-            self._tasks.post(ActedOn(start.task_id, f"{action}: {program}", identity))
+            self._tasks.post(ActedOn(start.task_id, f"{action}: {program} ", identity))
         if start.detach:
             yield ProcessOutput(end=await self._start_detached(exec_id, start))
             return

@@ -11,11 +11,10 @@ from typing import TypeVar
 
 from swarm_api.files.bounded_file import read_bounded
 
-from swarm_worker.libc import checked, libc
+from swarm_worker.libc import enter_network_of
 from swarm_worker.tasks.runtime import UnavailableError
 
 T = TypeVar("T")
-_CLONE_NEWNET = 0x40000000
 _MAX_FILE_BYTES = 1024 * 1024
 
 
@@ -24,8 +23,7 @@ async def in_network_of(pid: int, work: Callable[[], T]) -> T:
 
     def enter_and_work() -> T:
         try:
-            with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
-                checked(libc.setns(namespace.fileno(), _CLONE_NEWNET))
+            enter_network_of(pid)
         except OSError as error:
             raise UnavailableError("The task has just ended.") from error
         return work()

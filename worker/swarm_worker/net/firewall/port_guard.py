@@ -37,6 +37,7 @@ class PortGuard:
         self.containers: Mapping[str, Attachment] = {}  # the bound ones, by id; replaced, never changed
         self._foreign: frozenset[str] = frozenset()  # the ports of other bridges
         self._pinned: set[tuple[str, str]] = set()  # (port, MAC address)
+        self._namespaces: dict[str, int] = {}  # by port
         self._lookup: Call[_Bindings] | None = None  # until its answer is taken
         self._has_taken_over = False  # the table from an earlier worker
         self._bound_interfaces: frozenset[tuple[int, str]] = frozenset()
@@ -94,14 +95,19 @@ class PortGuard:
             return True
         from swarm_worker.net.kernel.bridge_ports import places_of
 
-        # Bound again with all their ports: plain containers, which may join a further network while they run, and
-        # those of which the engine had made only some ports when these were listed.
+        places = places_of(new)
+        self._namespaces = {port: namespace for port, namespace in self._namespaces.items() if port in interfaces}
+        self._namespaces |= {port: namespace for port, (_, namespace) in places.items()}
+        grown = {namespace for bridge, namespace in places.values() if bridge.startswith(naming.BRIDGE_PREFIX)}
+        # A container with a new port is bound again with all of them: it has joined a further network while it runs,
+        # or the engine had made only some of its ports when these were listed.
         again = {
             key
-            for key, container in self.containers.items()
-            if container.is_plain or len({sender.port for sender in self._senders[key]}) < len(container.interfaces)
+            for key, senders in self._senders.items()
+            if any(self._namespaces.get(sender.port) in grown for sender in senders)
         }
-        places = places_of(new | {sender.port for key in again for sender in self._senders[key]})
+        if again:
+            places |= places_of({sender.port for key in again for sender in self._senders[key]})
         ports = {place: port for port, place in places.items() if place[0].startswith(naming.BRIDGE_PREFIX)}
         self._foreign = frozenset(port for port, place in places.items() if place not in ports)
         if new.intersection(ports.values()):
@@ -157,7 +163,7 @@ def _senders(container: Attachment, namespace: int | None, ports: _Places) -> fr
     senders: set[Sender] = set()
     for network_id, interface in container.interfaces.items():
         if port := ports.get((naming.bridge_name(network_id), namespace)):
-            link_local = [_link_local(interface.mac)] if interface.ipv6_address else []
+            link_local = [_link_local(interface.first_mac or interface.mac)] if interface.ipv6_address else []
             senders.update(Sender(port, interface.mac, address) for address in (*addresses, *link_local))
     return frozenset(senders)
 
