@@ -57,6 +57,7 @@ class ClusterEvent(_message.Message):
     FORMER_NODE_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
     BY_FIELD_NUMBER: _builtins.int
+    OF_CONTAINER_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
     SEVERITY_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
@@ -90,6 +91,8 @@ class ClusterEvent(_message.Message):
     """how many tasks a node's or a service's event concerns"""
     by: _builtins.str
     """who asked for it: a user or a node"""
+    of_container: _builtins.bool
+    """the service or task is that of a standalone container"""
     position: _builtins.int
     """Not stored: filled in when events are read.
     one more than that of the event before it
@@ -121,13 +124,14 @@ class ClusterEvent(_message.Message):
         former_node: _builtins.str = ...,
         tasks: _builtins.int = ...,
         by: _builtins.str = ...,
+        of_container: _builtins.bool = ...,
         position: _builtins.int = ...,
         severity: Global___ClusterEvent.Severity.ValueType = ...,
         message: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "at", b"at", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "action", b"action", "at", b"at", "by", b"by", "exit_code", b"exit_code", "former_node", b"former_node", "former_node_id", b"former_node_id", "id", b"id", "kind", b"kind", "message", b"message", "name", b"name", "node", b"node", "node_id", b"node_id", "position", b"position", "reason", b"reason", "replaces", b"replaces", "severity", b"severity", "slot", b"slot", "stack", b"stack", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "action", b"action", "at", b"at", "by", b"by", "exit_code", b"exit_code", "former_node", b"former_node", "former_node_id", b"former_node_id", "id", b"id", "kind", b"kind", "message", b"message", "name", b"name", "node", b"node", "node_id", b"node_id", "of_container", b"of_container", "position", b"position", "reason", b"reason", "replaces", b"replaces", "severity", b"severity", "slot", b"slot", "stack", b"stack", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015

@@ -25,9 +25,11 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_VOLUME,
     Config,
     Secret,
+    Service,
     Stack,
 )
 from swarm_api.spec.field_diff import changed_fields
+from swarm_api.states import is_standalone
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import permission_name
@@ -67,6 +69,7 @@ def events_of(view: View, change_set: ChangeSet) -> Iterator[ClusterEvent]:
         for event in _of_object(view, kind, old, new):
             obj = new or old
             event.kind, event.id = kind.number, change.id
+            event.of_container = isinstance(obj, Service) and is_standalone(obj)
             event.name = permission_name(obj)
             event.stack = event.name if isinstance(obj, Stack) else _stack_of(obj)
             yield _shortened(event)

@@ -121,7 +121,9 @@ def _about(kind: int, object_id: str, task: Task) -> ClusterEvent:
     """An event with the name and the stack of the task's service."""
     service = task.service_annotations
     stack = service.labels.get(STACK_LABEL, "")
-    return ClusterEvent(kind=kind, id=object_id, name=service.name, stack=stack)  # type: ignore[arg-type]  # enum's int
+    event = ClusterEvent(kind=kind, id=object_id, name=service.name, stack=stack)  # type: ignore[arg-type]  # enum's int
+    event.of_container = is_standalone(task)
+    return event
 
 
 def _node(view: View, node_id: str) -> str:

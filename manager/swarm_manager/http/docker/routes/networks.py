@@ -5,6 +5,7 @@ from http import HTTPStatus
 from swarm_api.control_pb2 import CreateNetworkRequest, GetRequest, ListRequest, RemoveRequest
 from swarm_api.objects_pb2 import Network
 from swarm_api.standalone_pb2 import ListContainersRequest
+from swarm_api.states import is_standalone
 
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call, not_found_as
@@ -34,11 +35,24 @@ async def named_network(call: Call) -> Network:
     return network
 
 
+async def _used_ids(call: Call) -> set[str]:
+    """Return the ids of the engines' own networks, and of those with a service or a running container."""
+    containers = (await call.ask(STANDALONE.ListContainers, ListContainersRequest())).containers
+    services = (await call.ask(CONTROL.ListServices, ListRequest())).services
+    specs = [container.task.spec for container in containers]
+    specs += [service.spec.task for service in services if not is_standalone(service)]
+    joined = {attachment.target for spec in specs for attachment in spec.networks}
+    return joined | {network["Id"] for network in engine_networks()}
+
+
 @routes.get("/networks", differs="Lists the cluster's networks, and `bridge`, `host` and `none` once.")
 async def list_networks(call: Call) -> Response:
     """List the networks that pass the filters."""
     filters = call.filters(*FILTERS)
     networks = [*map(network_json, await cluster_networks(call)), *engine_networks()]
+    if (wants_dangling := filters.flag("dangling")) is not None:
+        used = await _used_ids(call)
+        networks = [network for network in networks if wants_dangling != (network["Id"] in used or network["Ingress"])]
     return json_answer([network for network in networks if passes(network, filters)])
 
 

@@ -56,6 +56,8 @@ def event_json(noun: str, action: str, actor: str, attributes: dict[str, str], a
 
 def docker_events(event: ClusterEvent) -> list[Json]:
     """Return Docker's events for one of a task or of `OBJECT_KINDS`."""
+    if event.of_container:  # Docker's clients know neither its service nor its task
+        return []
     return _container_events(event) if event.kind == TASK.number else [object_event(event)]
 
 

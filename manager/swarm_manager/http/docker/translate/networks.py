@@ -11,7 +11,7 @@ from swarm_manager.http.docker.translate.fields import Fields, Json
 from swarm_manager.http.docker.translate.filters import Filters
 from swarm_manager.http.docker.translate.times import format_time
 
-FILTERS = ("name", "id", "label", "driver", "scope", "type")
+FILTERS = ("name", "id", "label", "driver", "scope", "type", "dangling")
 #: Marks an overlay that was asked for as a bridge. docker-compose 1 refuses a network whose driver has changed.
 _BRIDGE_LABEL = "docker.network.driver"
 _SWARM_SCOPE = "swarm"  # also of a bridge: `docker stack deploy` and Traefik overlook networks of any other
