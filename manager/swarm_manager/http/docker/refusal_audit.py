@@ -19,7 +19,7 @@ _HARMLESS = ("/wait", "/resize")  # they change nothing, and often come after th
 
 def audit_refusal(door: Door, caller: Caller, route: Route, path: str, refusal: DockerError) -> None:
     """Record any denial, and the refusal of a request to change or run something."""
-    name = f"{route.method} {route.path}"
+    name = getattr(route.handler, "__name__", "unserved").title().replace("_", "")  # like an RPC's: CreateExec
     is_change = route.method in ("POST", "PUT", "DELETE") and not route.path.endswith(_HARMLESS)
     if refusal.status == HTTPStatus.FORBIDDEN:
         door.record_refusal(caller, name, grpc.StatusCode.PERMISSION_DENIED, str(refusal))

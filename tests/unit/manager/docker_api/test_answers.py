@@ -122,11 +122,11 @@ async def test_a_login_changes_only_with_its_service(api):
 @pytest.mark.parametrize(
     ("path", "headers", "methods"),
     [
-        ("/containers/hidden/exec", {}, ["POST /containers/{id}/exec"]),
-        ("/containers/solo/exec", {}, ["POST /containers/{id}/exec"]),
-        ("/exec/of-another-user/start", {}, ["POST /exec/{id}/start"]),
-        ("/containers/hidden/kill", {}, ["POST /containers/{id}/kill"]),
-        ("/containers/solo/stop", {"Origin": "https://site.test"}, ["POST /containers/{id}/stop"]),
+        ("/containers/hidden/exec", {}, ["CreateExec"]),
+        ("/containers/solo/exec", {}, ["CreateExec"]),
+        ("/exec/of-another-user/start", {}, ["StartExec"]),
+        ("/containers/hidden/kill", {}, ["KillContainer"]),
+        ("/containers/solo/stop", {"Origin": "https://site.test"}, ["StopContainer"]),
         ("/containers/hidden/stop", {}, ["SetContainerRun"]),
         ("/containers/hidden/wait", {}, []),
     ],
