@@ -16,8 +16,8 @@ from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.writes import write
-from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.orchestrate.partner_moves import PartnerMove, moved_task, partner_move
+from swarm_manager.core.schedule.folders import bound_paths
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
@@ -79,7 +79,7 @@ class MovePartner:
 def _move_for(view: View, prepared: Prepared[Any]) -> PartnerMove | None:
     spec, survey = prepared.request.spec, prepared.mount_survey or {}
     node_ids = set(view.nodes)
-    for path in folders_to_place(spec):
+    for path in bound_paths(spec.task):
         if having := {node_id for node_id, answer in survey.items() if path in answer.paths}:
             node_ids &= having
     return partner_move(view, spec, node_ids)

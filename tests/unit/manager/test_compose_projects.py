@@ -6,6 +6,7 @@ import pytest
 from swarm_api import standalone_pb2 as pb
 from swarm_api.builds_pb2 import NoteImageRequest
 from swarm_api.containers_pb2 import FileChanges
+from swarm_api.control_pb2 import MoveVolumesRequest
 from swarm_api.objects_pb2 import User
 from swarm_api.spec.networks import sharing
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RESTRICTED
@@ -119,6 +120,15 @@ async def test_a_constraint_comes_before_the_other_data(cluster, operator):
     await cluster.add("a", "first")
     await cluster.add("b", "second", placement={"constraints": [f"node.id{operator}{cluster.get('a').task.node_id}"]})
     assert cluster.nodes("a", "b") == {"m1", "w1"}
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+async def test_the_advised_move_is_one_that_the_other_users_can_follow(cluster, node):
+    await cluster.add("held", "first", placement={"constraints": [f"node.id=={node}"]})
+    await cluster.add("free", "second", "third", placement={"constraints": [f"node.id!=~{node}"]})
+    await cluster.add("backup", "first", "second")
+    *volumes, target = cluster.get("backup").task.status.err.split("volume move ")[1].removesuffix("'.").split()
+    assert not await cluster.ask(MoveVolumesRequest(volumes=volumes, target=target), "Control")
 
 
 class Engines:

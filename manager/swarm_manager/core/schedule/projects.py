@@ -17,7 +17,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.container_names import PROJECT_LABEL, project_of
-from swarm_manager.core.schedule.folders import recorded_nodes
+from swarm_manager.core.schedule.folders import bound_paths, recorded_nodes
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -28,7 +28,7 @@ _NUMBER_LABEL = "com.docker.compose.container-number"
 def has_data(spec: TaskSpec) -> bool:
     """Say whether another container of the project may come to mount a volume or a written folder of this one."""
     mounts = spec.container.mounts
-    if any(is_local(mount) or (data_folder(mount) and not mount.read_only) for mount in mounts):
+    if any(map(is_local, mounts)) or any(bound_paths(spec).values()):
         return True
     has_anonymous = any(mount.type == Mount.TYPE_VOLUME and not mount.source for mount in mounts)
     is_first = spec.container.labels.get(_NUMBER_LABEL, "1") == "1"  # `volumes_from` takes no other replica's
@@ -37,8 +37,6 @@ def has_data(spec: TaskSpec) -> bool:
 
 def preferred_node(view: View, spec: TaskSpec) -> str:
     """Return the node on which a container's new data should begin; empty if any will do."""
-    if partner := partner_node(view, spec):
-        return partner
     project = project_of(spec)
     return home_of(view, project) if project and has_data(spec) else ""
 

@@ -13,6 +13,7 @@ from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_o
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.inherited_mounts import slot_of
+from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.schedule.projects import partner_node
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
@@ -128,13 +129,40 @@ def _uniting_move(view: View, task: Task, places: _Places) -> str:
     if not sets or frozenset.intersection(*sets) or any(all(map(view.node_is_gone, node_ids)) for node_ids in sets):
         return ""
     targets = [partner] if partner else sorted(frozenset.union(*sets))
-    for target in targets:
+    for target in sorted(targets, key=lambda node_id: _strands_others(view, task, places, node_id)):
         if view.facts[target].refusal or not _meets_constraints(view, task, target):
             continue
         moves = [_move_to(view, task, name, node_ids, target) for name, node_ids in places if target not in node_ids]
         if all(moves):
             return "', then '".join(dict.fromkeys(moves))
     return ""
+
+
+def _strands_others(view: View, task: Task, places: _Places, target: str) -> bool:
+    """Say whether a volume that has to move to the target has a user that could not follow it."""
+    sources = {node_id for _, node_ids in places if target not in node_ids for node_id in node_ids}
+    for source in sources.intersection(view.nodes):
+        moving = _moving_with(view, task, source)
+        for user in placed_tasks(view.tasks_on_node(source).values()):
+            if moving.isdisjoint(local_volumes(user, view.nodes[source])) or user.id == task.id:
+                continue
+            lacks_folder = any(target not in node_ids for _, node_ids in nodes_with_folders(view, user))
+            if user.shares_network_of or lacks_folder or not _meets_constraints(view, user, target):
+                return True
+    return False
+
+
+def _moving_with(view: View, task: Task, source: str) -> set[str]:
+    """Return the task's volumes on a node, those that their other users mount there, and so on."""
+
+    def mounted(user: Task) -> set[str]:
+        return {name for name in local_volumes(user, view.nodes[source]) if copy_on(view.named(VOLUME, name), source)}
+
+    names = mounted(task)
+    groups = [mounted(user) for user in placed_tasks(view.tasks_on_node(source).values()) if user.spec.container.mounts]
+    while joined := [group for group in groups if group & names and not group <= names]:
+        names = names.union(*joined)
+    return names
 
 
 def _move_to(view: View, task: Task, name: str, sources: frozenset[str], target: str) -> str:
@@ -180,8 +208,7 @@ def _get_node_back(view: View, copy: Copy) -> str:
 def _move_command(view: View, task: Task, volume: Volume, copy: Copy, target: str = "NODE") -> str:
     if is_folder(volume) or has_options(volume) or not task.slot:
         return ""
-    mounted = local_volumes(task, view.nodes[copy.node_id])
-    names = sorted({name_of(volume), *(name for name in mounted if copy_on(view.named(VOLUME, name), copy.node_id))})
+    names = sorted({name_of(volume), *_moving_with(view, task, copy.node_id)})
     return f"swarm-cli volume move {_selector(view, volume, copy, '--from')}{' '.join(names)} {target}"
 
 
