@@ -74,7 +74,8 @@ async def _read_dockerfile(nodes: NodeCalls, builder: Node, start: BuildKitCall,
     """Have BuildKit get the Dockerfile from the client. If that fails, the text is empty, and the build says why."""
 
     async def ask(method: str, request: Message) -> bytes:
-        first = CallBuildKitRequest(start=BuildKitCall(method=GATEWAY + method, headers=start.headers))
+        first = CallBuildKitRequest(start=start)
+        first.start.method = GATEWAY + method
         async with aclosing(nodes.call(builder.id, "CallBuildKit", serialized(first, only_request(request)))) as call:
             return CallBuildKitResponse.FromString(await anext(call, b"")).message
 

@@ -117,9 +117,9 @@ class BuildRpcs:
                 return
             if start.method == buildkit.GATEWAY_SOLVE:
                 solve = await buildkit.read_request(requests, GatewaySolve)
+                start.needs_slot = True  # the work begins here, and clients give earlier calls only seconds
                 await supply_bases(view, self._nodes, node, start, solve)
                 requests = buildkit.only_request(solve)
-                start.needs_slot = True  # the work begins here, and clients give earlier calls only seconds
             elif start.method == buildkit.PRUNE:
                 for answer in await self._prune(view, start, await buildkit.read_request(requests, Prune)):
                     yield answer

@@ -254,7 +254,7 @@ def test_a_build_loses_the_leader_at_each_step(
             assert swarm("build").code == 0
         assert engines["n2"].names[pinned_name("shop-web", WEB.id)] == WEB.id
         assert [one.is_managed for one in leader.nodes["n2"].images.service.store.all()] == [True]
-        in_background(until(lambda: not list(leader.nodes["n2"].folder.glob("build-*")))).result()
+        in_background(until(lambda: not list(leader.nodes["n2"].folder.glob("build-*/")))).result()
         engines["n2"].clear()
 
 
