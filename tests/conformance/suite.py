@@ -25,7 +25,7 @@ _STAND_INS = {
     "alpine:3.10": 'CMD ["/bin/sh"]',
     "alpine:latest": 'CMD ["/bin/sh"]',
     "busybox:latest": 'CMD ["sh"]',
-    "hello-world:latest": 'CMD ["echo", "Hello from Docker!"]',
+    "hello-world:latest": 'RUN echo Hello > /hello\nCMD ["echo", "Hello from Docker!"]',  # it has its own layer
 }
 
 
