@@ -91,6 +91,13 @@ def test_a_new_folder_begins_in_the_project_with_a_warning(run):
     assert start(run, "app", "/site/data", "/site/conf:ro") == ("n3", "")
 
 
+def test_a_reader_is_warned_until_a_node_has_the_files(run):
+    assert "No node has /html" in start(run, "first", "/html:ro")[1]
+    assert "No node has files in /html" in start(run, "second", "/html:ro")[1]
+    put_files(run, "/html", "n3")
+    assert start(run, "third", "/html:ro") == ("n3", "")
+
+
 def test_paths_on_two_nodes_are_refused_until_the_user_moves_one(run):
     take(run, "compose-up db /a; compose-down db")
     put_files(run, "/b", "n2")

@@ -246,6 +246,8 @@ class _ContainerPlacer:
                 yield _about_silent_nodes(view, path, silent)
             elif not facts.found and len(view.nodes) > 1:
                 yield f"No node has {path}, so the container gets an empty folder on {where}."
+            elif not self._writes[path] and len(view.nodes) > 1:
+                yield f"No node has files in {path}, so the container reads an empty folder on {where}."
 
 
 def _about_silent_nodes(view: View, path: str, silent: Nodes) -> str:
