@@ -46,3 +46,11 @@ async def test_only_a_missing_image_makes_clients_pull(api: Api, monkeypatch: py
 
 async def test_inspect_of_an_unknown_name_gets_past_the_plugins(api: Api) -> None:
     assert (await api.send("GET", "/plugins/nope/json"))[0] == 404
+
+
+async def test_settings_that_the_engine_rejects_are_a_bad_request(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(containers, "find_image", AsyncMock(return_value={"Id": "sha256:" + "b" * 64, "Config": {}}))
+    rejected = ClusterContainer(task={"status": {"state": "TASK_STATE_REJECTED", "err": "no such log driver"}})
+    api.handlers[RPCS + "WaitContainer"] = refusing_node
+    api.handlers[RPCS + "GetContainer"] = AsyncMock(return_value=rejected)
+    assert await api.send("POST", "/containers/create", {"Image": "a:1"}) == (400, {"message": "no such log driver"})

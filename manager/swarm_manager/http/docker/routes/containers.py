@@ -18,6 +18,7 @@ from swarm_api.standalone_pb2 import (
     RemoveContainerRequest,
 )
 from swarm_api.syntax.placement import parse_platform
+from swarm_api.types_pb2 import TASK_STATE_REJECTED
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, json_list_answer
@@ -134,12 +135,24 @@ async def create_container(call: Call) -> Response:
         created = await call.ask(STANDALONE.CreateContainer, CreateContainerRequest(spec=spec))
     try:
         await settled(call, created.id)
-    except StatusError:
+    except StatusError as error:
+        rejection = await _rejection(call, created.id)
         with suppress(StatusError):
             await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=created.id, volumes=True))
             await settled(call, created.id)
+        if rejection:  # clients take a conflict for a name that is in use
+            raise DockerError(HTTPStatus.BAD_REQUEST, rejection) from error
         raise
     return json_answer({"Id": created.id, "Warnings": [*warnings, *created.warnings]}, HTTPStatus.CREATED)
+
+
+async def _rejection(call: Call, container_id: str) -> str:
+    """Return why a node has rejected a new container, in its own words; or nothing if none has."""
+    with suppress(StatusError, DockerError):
+        status = (await find_container(call, container_id)).task.status
+        if status.state == TASK_STATE_REJECTED:
+            return status.err
+    return ""
 
 
 @routes.delete("/containers/{id}", differs="Not for the tasks of services.")

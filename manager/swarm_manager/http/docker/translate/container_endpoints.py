@@ -61,7 +61,7 @@ def notes_after_connect(
 
 def _noted(endpoint: Fields, wanted: NetworkAttachmentConfig) -> Json:
     written = shaped(ENDPOINT, endpoint.data)
-    if endpoint.text("EndpointID"):  # it was copied from an answer, and nobody chose that address
+    if endpoint.text("EndpointID"):  # it was copied from an answer, and no one chose that address
         written["MacAddress"] = ""
     return difference(written, _NO_CHOICES | _choices(wanted))
 
