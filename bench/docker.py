@@ -3,6 +3,7 @@
 Measured   run       `docker run -d`: milliseconds more than on the engine
            compose   `docker compose up -d` of --services services in one network
            ps        `docker ps -a` of --containers containers, which are created and not started
+           example   examples/rnn: `up --build`, `scale`, a node's power loss, `logs`, `down`, and the node's return
 Clock      the whole command
 Hosts      three managers and a worker; the clients run on the leader, and the sides take turns
 """
@@ -11,16 +12,21 @@ from __future__ import annotations
 
 import json
 import sys
+import tempfile
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 from bench.arena import IMAGE, hosts_up, parser
 from bench.figures import Figure, Limit, Report
 from bench.side import BenchError
-from testbed import clients
+from testbed import clients, images
 from testbed.clients import Docker
+from testbed.cluster import Testbed
+from testbed.compose_example import ComposeExample
+from testbed.images.catalogue import EXAMPLE_IMAGES
 from testbed.swarm import Swarm
 
 HOSTS = 4
@@ -33,6 +39,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     with hosts_up(options.testbed, HOSTS) as arena:
         swarm = Swarm(arena.hosts)
         swarm.form()
+        report.figures.append(_example(arena.testbed, swarm))
         cluster = Docker(swarm.leader())
         sides = (cluster, replace(cluster, socket=clients.ENGINE_SOCKET))
         report.figures += [
@@ -48,6 +55,18 @@ def _taken_ms(client: Docker, *words: str) -> float:
     start = time.monotonic()
     client(*words)
     return (time.monotonic() - start) * 1000
+
+
+def _example(testbed: Testbed, swarm: Swarm) -> Figure:
+    """Time the whole story. A step that fails ends the benchmark."""
+    images.load(swarm.hosts, EXAMPLE_IMAGES)
+    with tempfile.TemporaryDirectory() as folder:
+        example = ComposeExample(testbed, swarm, swarm.leader(), Path(folder), major=2)
+        start = time.monotonic()
+        example.up()
+        example.scale()
+        example.outlast_power_loss()
+    return Figure("the example by docker compose, through a power loss", "s", [time.monotonic() - start])
 
 
 def _runs(sides: Sequence[Docker], rounds: int) -> list[Figure]:

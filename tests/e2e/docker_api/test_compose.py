@@ -6,10 +6,27 @@ import pytest
 
 from testbed import clients
 from testbed.clients import Docker
+from testbed.cluster import Testbed
+from testbed.compose_example import ComposeExample
 from testbed.swarm import Swarm
-from tests.e2e.docker_api.example import compose_example, containers_by_node, wait_for_workers
+from tests.e2e.docker_api.example import containers_by_node, wait_for_workers
+from tests.e2e.docker_api.test_faults import powered_off
 
 pytestmark = pytest.mark.usefixtures("docker")
+AWAY = """
+x-plain: &plain
+  image: busybox:local
+  init: true
+  command: sh -c 'echo hello; sleep 3000'
+  environment: ["constraint:node==~%s"]
+services:
+  web: *plain
+  db: {<<: *plain, restart: always, volumes: ["data:/data"]}
+volumes:
+  data:
+networks:
+  default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}
+"""
 NOTES = """
 services:
   notes:
@@ -30,9 +47,12 @@ volumes:
 
 
 @pytest.mark.parametrize("major", [pytest.param(1, marks=pytest.mark.soak), 2, pytest.param(5, marks=pytest.mark.soak)])
-def test_the_example_runs_on_four_machines(swarm: Swarm, docker: Docker, major: int) -> None:
-    compose = compose_example(docker.host, major)
-    compose("up", "-d")
+def test_the_example_is_built_runs_on_four_machines_and_outlasts_one(
+    testbed: Testbed, swarm: Swarm, docker: Docker, tmp_path: Path, major: int
+) -> None:
+    example = ComposeExample(testbed, swarm, docker.host, tmp_path, major)
+    compose = example.compose
+    example.up()
     first = set(compose("ps", "-q").split())
     assert len(first) == 8
     assert sum(map(bool, containers_by_node(swarm))) > 1
@@ -45,11 +65,10 @@ def test_the_example_runs_on_four_machines(swarm: Swarm, docker: Docker, major: 
 
     compose("up", "-d")
     assert set(compose("ps", "-q").split()) == first
-    compose("scale", "worker=6")
+    example.scale()
     wait_for_workers(swarm, swarm.hosts, 6)
 
-    compose("down", "-v")
-    swarm.wait(lambda: not any(containers_by_node(swarm)), "the end of all containers", 60)
+    example.outlast_power_loss()
     assert "rnn_rnn" not in docker("network", "ls")
 
 
@@ -77,3 +96,33 @@ def test_a_built_project_keeps_its_data_until_down_with_volumes(docker: Docker, 
     assert "| named" in compose("up", "--no-color", "--exit-code-from", "reader")
     compose("down", "-v", "--rmi", "local")
     assert project not in docker("volume", "ls") + docker("network", "ls") + docker("images")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("major", [2, 5])
+def test_commands_do_what_they_can_while_a_node_is_down(testbed, swarm, docker, tmp_path, major):
+    lost, file, output = swarm.hosts[-1], tmp_path / "compose.yaml", tmp_path / "output"
+    file.write_text(AWAY % lost.name)
+    compose = Docker(docker.host, clients.compose(major), ("-f", file, "-p", "away"))
+    compose("up", "-d")
+    compose("exec", "-T", "db", "touch", "/data/old")
+    with powered_off(testbed, swarm, lost):
+        logs = compose.attempt("logs")  # the node is not yet known to be down
+        assert (logs.returncode, (logs.stdout + logs.stderr).count("cannot be read")) == (0, 2)
+        compose("stop")
+        docker.host.spawn(compose.argv("up", "web"), output)
+        swarm.wait(lambda: output.exists() and "hello" in output.read_text(), "the output on another node", 90)
+        assert "starts as soon as it can" in compose.attempt("up", "-d").stderr
+        assert compose("ps", "--services", "--status=running") == "web"
+        compose("kill")
+        compose("down")
+        assert "starts as soon as it can" in compose.attempt("up", "-d").stderr
+        assert compose("ps", "--services", "--status=running") == "web"
+        compose("down", "-v")
+        assert "away" not in docker("volume", "ls") + docker("network", "ls") + docker("ps", "-a")
+        compose("up", "-d")
+        compose("exec", "-T", "db", "touch", "/data/new")
+    swarm.wait(lambda: "away_data" not in lost.run(["docker", "volume", "ls"]).stdout, "the old data's deletion", 90)
+    assert not lost.engine.containers(label="com.docker.compose.project=away")
+    assert compose("exec", "-T", "db", "ls", "/data") == "new"
+    compose("down", "-v")

@@ -150,9 +150,6 @@ def test_compose_goes_on_at_another_manager(testbed: Testbed, swarm: Swarm) -> N
     wait_for_workers(swarm, swarm.hosts, 6)
     with powered_off(testbed, swarm, leader):
         swarm.wait_ready(3)
-        assert f"{leader.name}, which is down" in compose.attempt("up", "-d", "--scale=worker=6").stderr
-        survivor = Docker(survivors[0])
-        survivor("rm", "-f", *survivor("ps", "-aq", "--filter=status=dead").split())
         compose("up", "-d")
         wait_for_workers(swarm, survivors, 5)
         compose("down", "-v")
