@@ -214,6 +214,12 @@ async def test_the_log_says_that_it_cannot_be_read(api, nodes, policy, follow):
     assert (log[0], b"cannot be read" in log) == (2, True)
 
 
+async def test_a_client_can_attach_before_it_starts_it_elsewhere(api, nodes):
+    await nodes.lost()
+    async with api.client.post("/containers/a/attach?stream=1&stdin=1&stdout=1&stderr=1") as output:
+        assert b"no output until" in await output.content.readline()
+
+
 async def test_clients_that_wait_for_its_end_learn_of_a_stop(api, nodes):
     await nodes.lost()
     async with api.client.get("/events", params={"filters": '{"event": ["die"]}'}) as events, asyncio.timeout(20):

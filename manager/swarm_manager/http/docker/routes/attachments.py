@@ -46,7 +46,8 @@ async def attach(call: Call) -> Response:
         streams_only=True,
     )
 
-    may_resume = container.HasField("service") and not start.stdin
+    has_input = start.stdin and task.spec.container.open_stdin  # compose 2 asks for the input of every container
+    may_resume = container.HasField("service") and not has_input
 
     async def requests() -> AsyncIterator[AttachRequest]:
         yield AttachRequest(start=start)
