@@ -59,6 +59,7 @@ class Container:
     since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
+    is_check_interrupted: bool = field(default=False, compare=False)  # by a pause; `health` is then no result
     image_id: str = field(default="", compare=False)
     runtime: str = field(default="", compare=False)
     bridge: BridgeEndpoint | None = field(default=None, compare=False)

@@ -41,7 +41,8 @@ def observe(record: TaskRecord, container: Container) -> None:
         if wanted.stopped:
             run.number = wanted.number
     run.started_at, run.finished_at, run.image_id = container.started_at, container.finished_at, container.image_id
-    run.health = "" if container.health is Health.NONE else container.health.name.lower()
+    if not container.is_check_interrupted:
+        run.health = "" if container.health is Health.NONE else container.health.name.lower()
     run.phase = _phase(record, container)
     run.runtime = container.runtime
     run.ClearField("bridge")

@@ -44,6 +44,7 @@ def container(inspected: Json) -> Container:
         since=(state.get("StartedAt" if _PHASES.get(state["Status"]) is Phase.RUNNING else "FinishedAt") or "")[:19],
         started_at=_time(state.get("StartedAt") or ""),
         finished_at=_time(state.get("FinishedAt") or ""),
+        is_check_interrupted=is_check_interrupted(inspected),
         image_id=inspected.get("Image") or "",
         runtime=(inspected.get("HostConfig") or {}).get("Runtime") or "",
         bridge=_bridge(inspected),

@@ -27,3 +27,25 @@ async def test_a_volume_is_created_once_and_found_only_by_its_name(api):
     assert (await api.send("POST", "/volumes/create", {"Name": "data", "Driver": "nfs"}))[0] == 409
     assert (await api.send("DELETE", f"/volumes/{volume_id[:6]}"))[0] == 404
     assert (await api.ok("GET", "/volumes/data"))["Driver"] == "local"
+
+
+async def test_settings_without_effect_are_named_and_read_back(api):
+    ipv4 = {"Subnet": "172.28.0.0/16", "IPRange": "172.28.5.0/24", "Gateway": "172.28.5.254"}
+    ipv6 = {"Subnet": "fd00:5::/64", "IPRange": "fd00:5::/96", "AuxiliaryAddresses": {"a": "fd00:5::9"}}
+    body = {"Name": "front", "Scope": "local", "Attachable": True, "EnableIPv4": False, "EnableIPv6": True}
+    body |= {"Options": {"icc": "false"}, "IPAM": {"Driver": "default", "Options": {"a": "b"}, "Config": [ipv4, ipv6]}}
+    created = await api.ok("POST", "/networks/create", body)
+    for name in ("Scope", "EnableIPv4", "Options.icc", "IPAM.Options", "[0].Gateway", "[1].IPRange", "[1].Auxiliary"):
+        assert name in created["Warning"]
+    shown = await api.ok("GET", "/networks/front", scope="local")
+    assert {name: shown[name] for name in body} == body
+    assert list(api.store.snapshot.networks[created["Id"]].spec.ipam[0].reserved.values()) == [ipv4["Gateway"]]
+
+
+async def test_a_network_of_a_service_is_not_dangling(api):
+    for name in ("used", "idle"):
+        await api.ok("POST", "/networks/create", {"Name": name})
+    task = {"ContainerSpec": {"Image": "busybox"}, "Networks": [{"Target": "used"}]}
+    await api.ok("POST", "/services/create", {"Name": "joined", "TaskTemplate": task})
+    listed = await api.ok("GET", "/networks", filters='{"dangling": ["true"]}')
+    assert [network["Name"] for network in listed] == ["idle"]

@@ -29,7 +29,8 @@ _WATCHED = (TASK, SERVICE, NETWORK, VOLUME)
 @routes.get(
     "/events",
     differs="Has the events of the whole cluster, and none of images or engines. Those of containers that are not "
-    "tasks are sent as they happen, and not kept for `since`.",
+    "tasks are sent as they happen, and not kept for `since`. A command has its events at its start and, unless it "
+    "is detached, at its end, without its arguments; health checks have none.",
 )
 async def events(call: Call) -> Response:
     """Stream the events that pass the filters."""

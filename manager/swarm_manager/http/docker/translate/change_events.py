@@ -19,6 +19,8 @@ from swarm_api.states import TERMINAL, is_folder
 from swarm_api.text.event_text import describe
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, Mount
 
+from swarm_manager.http.docker.translate.container_endpoints import BRIDGE
+from swarm_manager.http.docker.translate.container_notes import notes_of
 from swarm_manager.http.docker.translate.events import event_json, object_event
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.networks import network_json
@@ -70,7 +72,7 @@ def _of_network_or_volume(change: WatchEvent, at_ns: int) -> list[Json]:
 
 
 def _container_event(service_id: str, name: str, spec: TaskSpec, action: str, more: Mapping[str, str]) -> _Event:
-    labels = spec.container.labels
+    labels = {**spec.standalone.image_labels, **spec.container.labels}
     attributes = {**labels, **more, "name": spec.standalone.shown_name or name, "image": spec.container.image}
     return _Event("container", action, hex_id(service_id), attributes)
 
@@ -106,13 +108,13 @@ def _of_task(old: Task, new: Task, networks: Networks) -> Iterator[_Event]:
     acts = [_own(new, act.action, act.attributes) for act in after.run.acts if act.number > last_act]
     if after.container_id and not before.container_id:
         yield _own(new, "create")
-    if before.paused and not after.paused and _runs(new) and not has_started:
-        yield _own(new, "unpause")
     if _runs(old):
         yield from acts
         if has_started or not _runs(new):
             yield from _end(old, new, networks, is_stop=_is_being_stopped(old))
         else:
+            if before.paused and not after.paused:
+                yield _own(new, "unpause")
             yield from _connections(old, "disconnect", _targets(old) - _targets(new), networks)
             yield from _connections(new, "connect", _targets(new) - _targets(old), networks)
     if has_started:
@@ -136,7 +138,7 @@ def _is_being_stopped(task: Task) -> bool:
 
 
 def _start(old: Task, new: Task, networks: Networks) -> Iterator[_Event]:
-    yield from _connections(new, "connect", _targets(new), networks)
+    yield from _connections(new, "connect", _with_default(new), networks)
     for mount in _volume_mounts(new):
         place = {"destination": mount.target, "read/write": str(not mount.read_only).lower(), "propagation": ""}
         yield _volume_event(new, "mount", mount, place)
@@ -147,9 +149,11 @@ def _start(old: Task, new: Task, networks: Networks) -> Iterator[_Event]:
 
 def _end(ran: Task, ended: Task, networks: Networks, *, is_stop: bool) -> Iterator[_Event]:
     status = ended.status.container
+    if ran.status.container.paused:  # an engine lets it continue, so that it gets the signal
+        yield _own(ended, "unpause")
     if status.oom_killed:
         yield _own(ended, "oom")
-    yield from _connections(ran, "disconnect", _targets(ran), networks)
+    yield from _connections(ran, "disconnect", _with_default(ran), networks)
     for mount in _volume_mounts(ran):
         yield _volume_event(ran, "unmount", mount, {})
     exit_code = status.run.last_exit_code if _runs(ended) else status.exit_code
@@ -167,7 +171,17 @@ def _seconds_between(start: str, end: str) -> int:
 
 
 def _targets(task: Task) -> set[str]:
-    return {attachment.target for attachment in task.spec.networks} or {"bridge"}
+    return {attachment.target for attachment in task.spec.networks}
+
+
+def _with_default(task: Task) -> set[str]:
+    """Return the networks of a run. With published ports, the ingress network stands for the default one."""
+    targets = _targets(task)
+    has_ingress = len(task.networks) > len(targets)
+    asks_for_default = BRIDGE in notes_of(task.spec).endpoints
+    if task.status.container.run.HasField("bridge") or (asks_for_default and (has_ingress or not targets)):
+        targets.add(BRIDGE)
+    return targets
 
 
 def _connections(task: Task, action: str, targets: set[str], networks: Networks) -> Iterator[_Event]:
