@@ -66,7 +66,7 @@ def differences(engine: dict, cluster: dict) -> Iterator[Difference]:
             if changes_state and min(statuses) < 300 <= max(statuses):
                 return
         elif step["name"] == "container" and _has_left_bridge(expected["answer"], got["answer"]):
-            yield Difference("bridge beside others", "connected", _ABSENT, context)
+            yield Difference("bridge with other networks", "connected", _ABSENT, context)
             return
         elif expected["status"] < 300:
             if step["name"] == "create-network":
