@@ -10,6 +10,7 @@ from swarm_api.control_pb2 import MoveVolumesRequest
 from swarm_api.objects_pb2 import User
 from swarm_api.spec.networks import sharing
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RESTRICTED
+from swarm_api.types_pb2 import NODE_STATE_DOWN
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.access.pulled_images import noting_services, pulled_digest
 from swarm_manager.core.orchestrate.container_states import describe
@@ -129,6 +130,22 @@ async def test_the_advised_move_is_one_that_the_other_users_can_follow(cluster, 
     await cluster.add("backup", "first", "second")
     *volumes, target = cluster.get("backup").task.status.err.split("volume move ")[1].removesuffix("'.").split()
     assert not await cluster.ask(MoveVolumesRequest(volumes=volumes, target=target), "Control")
+
+
+@pytest.mark.parametrize("caller", [BOB, LOCAL_ADMIN])
+async def test_a_container_that_compose_1_recreated_can_leave_its_node(cluster, caller):
+    temporary = f"{OLD_ID}_shop_db_1"
+    await cluster.by(caller).add(temporary)
+    old = cluster.get(temporary)
+    beside = {"affinities": [{"kind": "container", "pattern": old.service.spec.annotations.name}]}
+    await cluster.add("shop_db_1", placement=beside, restart={"condition": "CONDITION_ANY"})
+    await cluster.start("shop_db_1")
+    await cluster.ask(pb.RemoveContainerRequest(container=temporary))
+    node = copy_of(cluster.store.snapshot.nodes[old.task.node_id])
+    node.status.state = NODE_STATE_DOWN
+    cluster.store.put(node)
+    cluster.lead()
+    assert cluster.nodes("shop_db_1") == {"m1", "w1"} - {node.id}
 
 
 class Engines:

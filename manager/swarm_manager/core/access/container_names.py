@@ -23,6 +23,7 @@ from swarm_manager.core.state.snapshot import View
 
 PROJECT_LABEL = "com.docker.compose.project"
 _TEMPORARY = re.compile("(?P<old_id>[0-9a-f]{12})_(?P<name>.+)")
+_TEMPORARY_IN_NAMESPACE = re.compile(".+[._][0-9a-f]{12}")
 
 
 def project_of(spec: TaskSpec) -> str:
@@ -55,6 +56,11 @@ def is_name_taken(view: View, spec: ServiceSpec) -> bool:
     shown = spec.task.standalone.shown_name or spec.annotations.name
     others = (view.named(SERVICE, name) for name in (shown, _in_namespace(shown, project, view.cluster)))
     return any(other and docker_name(other) == shown and project_of(other.spec.task) == project for other in others)
+
+
+def is_temporary(service: str) -> bool:
+    """Say whether a container's service has this name only while compose recreates it."""
+    return bool(_TEMPORARY.fullmatch(service) or _TEMPORARY_IN_NAMESPACE.fullmatch(service))
 
 
 def are_old_and_new(first: Service, second: Service) -> bool:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 
+from swarm_manager.core.access.container_names import is_temporary, project_of
 from swarm_manager.core.schedule.folders import owner_of
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
 from swarm_manager.core.state.objects import copy_of
@@ -43,6 +44,8 @@ def match_affinities(view: View, task: Task) -> list[AffinityMatch]:
 
 def _rules(task: Task) -> Iterator[Rule]:
     for affinity in task.spec.placement.affinities:
+        if task.replaces and project_of(task.spec) and is_temporary(affinity.pattern):
+            continue  # docker-compose 1 asks for the node of the old container, and then removes that
         try:
             yield parse_affinity(affinity)
         except AffinityError:
