@@ -189,7 +189,7 @@ async def test_a_container_that_never_had_a_node_is_stopped_and_removed(api, nod
     await api.send("POST", "/containers/a/start")
     await api.ok("POST", "/containers/a/stop")
     await api.ok("DELETE", "/containers/a")
-    assert (await api.send("GET", "/containers/a/json"))[0] == 404
+    assert "a" not in {service.spec.annotations.name for service in api.store.snapshot.services.values()}
 
 
 @with_any_policy
