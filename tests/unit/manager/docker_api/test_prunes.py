@@ -43,6 +43,12 @@ async def test_what_an_idle_service_or_its_rollback_needs_stays(api):
     assert await pruned(api) == (["spare"], ["spare"])
 
 
+async def test_what_a_job_without_tasks_needs_stays(api):
+    await create(api, "nightly", "spare")
+    await api.ok("POST", "/services/create", idle_service("nightly") | {"Mode": {"ReplicatedJob": {}}})
+    assert await pruned(api) == (["spare"], ["spare"])
+
+
 async def test_named_volumes_go_unasked_only_for_old_clients(api):
     await create(api, "named")
     unnamed = (await api.ok("POST", "/volumes/create", {}))["Name"]

@@ -15,7 +15,7 @@ from swarm_api.images.image_names import digest_of, pinned_name
 from swarm_api.images_pb2 import ImageOnNode, UploadImageRequest, UploadImageResponse
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.errors import RefusedError
 from swarm_manager.http.docker.answers import Response, progress_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.images import name_image
@@ -38,7 +38,6 @@ async def load_images(call: Call) -> Response:
         with tempfile.TemporaryFile(dir=_FOLDER) as received, tempfile.TemporaryFile(dir=_FOLDER) as unpacked:
             async for chunk in call.chunks():
                 await asyncio.to_thread(_append, received, chunk)
-            yield {"stream": ""}  # clients expect the faults of an archive among the messages, not in the status
             try:
                 archive = await _plain_archive(received, unpacked)
                 for position, tags in enumerate(await asyncio.to_thread(saved_tags, archive)):
@@ -49,7 +48,8 @@ async def load_images(call: Call) -> Response:
                     if not tags:
                         yield {"stream": f"Loaded image ID: {image_id}\n"}
             except (OSError, EOFError, zlib.error) as error:
-                raise BadRequestError(f"The archive cannot be loaded: {error}") from error
+                text = f"The archive cannot be loaded: {error}."
+                yield {"errorDetail": {"message": text}, "error": text}  # an engine's status is 200 here
 
     return await progress_answer(call, progress())
 
