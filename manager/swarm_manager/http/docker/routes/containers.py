@@ -85,7 +85,11 @@ async def list_containers(call: Call) -> Response:
     return json_list_answer(entries[: limit or None])
 
 
-@routes.get("/containers/{id}/json", differs="Comes from the cluster's state: it has `Node`, and no paths of engines.")
+@routes.get(
+    "/containers/{id}/json",
+    differs="It has `Node`, and no paths of engines. The address in `bridge` is valid only on its node; with published "
+    "ports, it is that in the ingress network. The health log needs the permission to read logs, and the node.",
+)
 async def inspect_container(call: Call) -> Response:
     """Describe a container."""
     container = await named_container(call)
