@@ -265,7 +265,7 @@ class NodeDescription(_message.Message):
 
     @_builtins.property
     def stuck_tasks(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """by task id: what it keeps trying in vain, and why that fails"""
+        """by task id: what it keeps failing at, and why"""
 
     def __init__(
         self,

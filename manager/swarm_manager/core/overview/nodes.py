@@ -73,7 +73,7 @@ def node_problems(node: Node) -> list[Finding]:
 
 
 def stuck_problems(view: View) -> Iterator[Finding]:
-    """Yield what nodes keep trying in vain. An engine's error may quote a spec, so it is for those who see that."""
+    """Yield what nodes keep failing at. An engine's error may quote a spec, so it is for those who see that."""
     for node in filter(has_engine, view.nodes.values()):
         name = node_name(node)
         for task_id, failure in sorted(node.description.stuck_tasks.items())[:MAX_PROBLEMS]:

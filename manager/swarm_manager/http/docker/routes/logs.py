@@ -84,7 +84,7 @@ async def _send(
 ) -> Response:
     """Send logs. With `service_id`, the details of a line say where it is from, as in Swarm mode.
 
-    With `container`, a node that is away is no error: compose would drop the logs of all other containers.
+    With `container`, a node that is away is not an error: compose would drop the logs of all other containers.
     """
     form = OutputForm(spec.container.tty, options.stdout, options.stderr)
     has_times = call.flag("timestamps")
