@@ -1,0 +1,10 @@
+"""The short form of `scripts/soak oracle`."""
+
+from tests.engine_oracle.comparison import unmeant
+from tests.engine_oracle.trial import compare_with_engine
+
+
+def test_answers_and_events_differ_from_an_engines_only_as_the_manual_says(swarm, tmp_path):
+    found = compare_with_engine(swarm, range(3), tmp_path)
+    assert not unmeant(found), "\n".join(unmeant(found))
+    assert any(difference.where.startswith("event.") for difference in found), "no story was compared to its end"
