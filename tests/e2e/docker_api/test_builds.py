@@ -96,8 +96,9 @@ def test_a_user_builds_over_tls_or_is_shown_another_way(swarm, docker, context, 
     built = remote.attempt("build", "-t", user, context)
     assert (bool(built.returncode), advice in built.stderr) == (bool(advice), True), built.stderr
     assert "moby/buildkit" not in built.stderr
-    if role == "operator":
-        host.run(["env", advice, *remote.argv("build", "-t", user, context)])
+    if advice:
+        classic = host.run(["env", "DOCKER_BUILDKIT=0", *remote.argv("build", "-t", user, context)], check=False)
+        assert ("swarm-cli up --build" in classic.stderr) == (role == "deployer"), classic.stderr
     assert bool(docker("images", "-q", user)) == (role != "deployer")
 
 

@@ -76,7 +76,7 @@ async def builder():
 
 
 @pytest.mark.parametrize(("user", "advice"), [("otto", "DOCKER_BUILDKIT=0"), ("dora", "swarm-cli up --build")])
-async def test_a_user_under_a_policy_is_told_another_way(builder, user, advice):
+async def test_a_user_under_a_policy_learns_another_way(builder, user, advice):
     with pytest.raises(DeniedError, match=advice):
         await builder.call(SOLVE, Solve(), caller=Caller(USER, user, fingerprint="hers", proof=b"a certificate"))
 

@@ -3,19 +3,23 @@
 import asyncio
 import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator
+from http import HTTPStatus
 
+import grpc
 from swarm_api.builds_pb2 import BuildImageRequest, BuildOptions, BuildStart
 from swarm_api.defaults import MAX_BUILDS_OF_NAMESPACE
 from swarm_api.images.image_names import DOCKER_HUB, listed_name
 from swarm_api.images.listing import SHORT_ID
+from swarm_api.images_pb2 import ImageOnNode
 
 from swarm_manager.http.docker.answers import Response, progress_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.errors import DockerError, not_served
 from swarm_manager.http.docker.images import ANY_SERVICE, name_image
 from swarm_manager.http.docker.routing import Routes
-from swarm_manager.http.docker.rpcs import BUILDS
+from swarm_manager.http.docker.rpcs import BUILDS, IMAGES
 from swarm_manager.http.docker.translate.fields import Fields, Json, parse_json
+from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
@@ -46,6 +50,8 @@ async def build_image(call: Call) -> Response:
     if call.text("version", "1") != "1":
         raise not_served("BuildKit without buildx", "use 'docker buildx build', or set DOCKER_BUILDKIT=0")
     tags = [listed_name(tag) for tag in call.texts("t") if tag]
+    if tags:
+        await _require_naming(call)
     start = _build_start(call, tags[0] if tags else _UNTAGGED)
     ignored = [name for name in _WITHOUT_EFFECT if call.text(name).lower() not in _UNSET]
 
@@ -76,6 +82,16 @@ async def build_image(call: Call) -> Response:
             yield {"stream": f"Successfully tagged {tag}\n"}
 
     return await progress_answer(call, progress())
+
+
+async def _require_naming(call: Call) -> None:
+    """Learn of a refusal of the tags before the build, and add the way that needs none."""
+    try:
+        await call.ask(IMAGES.AdmitUpload, ImageOnNode())
+    except StatusError as error:
+        if error.code is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        raise DockerError(HTTPStatus.FORBIDDEN, f"{error} Or build and deploy with 'swarm-cli up --build'.") from error
 
 
 async def _recognizable(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
