@@ -149,7 +149,7 @@ async def prune_build_cache(call: Call) -> Response:
 
 
 async def _remove_each(chosen: Iterable[T], remove: Callable[[T], Awaitable[None]]) -> list[T]:
-    """Return what was removed. What is needed, gone or another's is skipped; a caller who may remove none is told."""
+    """Return what was removed. Skip what is needed, gone or another's; raise a denial if nothing was removed."""
     removed = []
     denial = None
     for candidate in chosen:
