@@ -131,10 +131,15 @@ class BuildRpcs:
         """Pass a prune to all nodes that work: any of them may have been the builder."""
         nodes = list(filter(may_change(view), working_nodes(view)))
         answers = []
+        failures = []
         async with self._audit.recorded(*nodes, verb="prune build cache of"):
             for node in nodes:
-                with suppress(UnavailableError):
+                try:
                     answers += [answer async for answer in self._relay(node, start, buildkit.only_request(prune))]
+                except UnavailableError as error:
+                    failures.append(f"{node_name(node)} ({str(error).rstrip('.')})")
+            if failures:
+                raise RefusedError(f"The build cache was pruned, except on {', '.join(failures)}.")
         return answers
 
     @contextmanager
