@@ -9,9 +9,11 @@ from tests.engine_oracle.bodies import IMAGE
 from tests.engine_oracle.comparison import allows, meant_patterns, unmeant
 from tests.engine_oracle.trial import compare_with_engine
 
-USUAL_SEEDS = range(25)
-FIRST_SEED = int(os.environ.get("SOAK_SEED", "0"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("SOAK_ROUNDS", len(USUAL_SEEDS))))
+USUAL_SEEDS = [*range(36), 153]  # the last one removes the network of a stopped container
+SEEDS = USUAL_SEEDS
+if os.environ.keys() & {"SOAK_SEED", "SOAK_ROUNDS"}:
+    FIRST_SEED = int(os.environ.get("SOAK_SEED", "0"))
+    SEEDS = list(range(FIRST_SEED, FIRST_SEED + int(os.environ.get("SOAK_ROUNDS", "1"))))
 
 pytestmark = pytest.mark.timeout(300 + 60 * len(SEEDS))
 

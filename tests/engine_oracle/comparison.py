@@ -15,9 +15,7 @@ from tests.manual import DOCS
 _TABLE_HEAD = "| where | in a cluster |\n|---|---|\n"
 _ABSENT = "<absent>"
 #: An engine sends the events within each of these groups in any order.
-_GROUPS = dict.fromkeys(("unpause", "disconnect", "unmount", "stop", "die"), "end") | dict.fromkeys(
-    ("connect", "mount"), "join"
-)
+_GROUPS = dict.fromkeys(("disconnect", "unmount", "stop", "die"), "end") | dict.fromkeys(("connect", "mount"), "join")
 
 
 class Difference(NamedTuple):
@@ -112,7 +110,10 @@ def _identity(item) -> str:
 def _by_subject(events: list[dict]) -> dict[str, list[dict]]:
     subjects = defaultdict(list)
     for event in events:
-        subjects[event["Actor"]["Attributes"].get("container", event["Actor"]["ID"])].append(event)
+        own = subjects[event["Actor"]["Attributes"].get("container", event["Actor"]["ID"])]
+        # A signal wakes a paused container, but an engine says so only if the process is slow to end.
+        if not (event["Action"] == "unpause" and own and own[-1]["Action"] == "kill"):
+            own.append(event)
     for subject, own in subjects.items():
         groups = groupby(own, lambda event: _GROUPS.get(event["Action"], event["Action"]))
         subjects[subject] = [event for _, group in groups for event in sorted(group, key=_rank)]

@@ -211,7 +211,7 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
         if policy_of(view.cluster, name_of(service)) != policy:
             raise RefusedError(f"The name {request.name} is under another policy; create a new container there.")
     spec = copy_of(service.spec)
-    _change_networks(view, spec, request)
+    _change_networks(view, spec, request, is_started=_is_started(view, service))
     for name in ("restart", "resources"):
         if request.HasField(name):
             getattr(spec.task, name).CopyFrom(getattr(request, name))
@@ -226,7 +226,7 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
     service.spec_changed_by = caller_name()
 
 
-def _change_networks(view: View, spec: ServiceSpec, request: UpdateContainerRequest) -> None:
+def _change_networks(view: View, spec: ServiceSpec, request: UpdateContainerRequest, *, is_started: bool) -> None:
     name, attachments = spec.annotations.name, spec.task.networks
     if request.disconnect:
         network = find(view, NETWORK, request.disconnect)
@@ -238,6 +238,8 @@ def _change_networks(view: View, spec: ServiceSpec, request: UpdateContainerRequ
         network = find(view, NETWORK, request.connect.target)
         for attachment in list(attachments):
             if attachment.target == network.id:
+                if not is_started and set(request.connect.addresses) <= set(attachment.addresses):
+                    return  # as in an engine, the first connection stays
                 raise AlreadyExistsError(f"Container {name} is already connected to the network {name_of(network)}.")
             if attachment.target == "bridge":  # what a container has without naming any
                 attachments.remove(attachment)

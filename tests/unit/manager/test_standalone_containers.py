@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 from swarm_api import standalone_pb2 as pb
-from swarm_api.control_pb2 import UpdateServiceRequest
+from swarm_api.control_pb2 import CreateNetworkRequest, UpdateServiceRequest
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import RunStatus
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_STATE_DOWN, NODE_STATE_READY, TASK_STATE_RUNNING
@@ -149,3 +149,14 @@ async def test_changes_keep_the_task(cluster: Cluster) -> None:
     assert (after.id, after.task.id, bool(after.task.networks[0].address)) == (before.id, before.task.id, True)
     for fields in ({"spec": after.service.spec}, {"command": "COMMAND_RESTART"}):
         assert "standalone container" in await cluster.ask(UpdateServiceRequest(id=name, **fields), "Control")
+
+
+async def test_a_second_connection_changes_nothing_and_is_refused_once_the_container_starts() -> None:
+    cluster = Cluster()
+    assert not await cluster.ask(CreateNetworkRequest(spec={"annotations": {"name": "front"}}), "Control")
+    assert not await cluster.create("late", networks=[{"target": "front", "aliases": ["old"]}])
+    again = pb.UpdateContainerRequest(container="late", connect={"target": "front", "aliases": ["new"]})
+    assert not await cluster.ask(again)
+    assert [joined.aliases for joined in cluster.get("late").task.spec.networks] == [["old"]]
+    await cluster.start("late")
+    assert "already connected" in await cluster.ask(again)

@@ -28,6 +28,7 @@ _WITHHELD = {
     ),
     "DeviceRequest": ("options",),
     "ContainerStatus": ("health", "last_output"),
+    "RunStatus": ("acts",),
     "TaskSpec": ("log_driver",),
     "Standalone": ("client_data",),
     "ServiceSpec": ("routes", "backups"),

@@ -87,7 +87,8 @@ async def connect_container(call: Call) -> Response:
     request = UpdateContainerRequest(container=container.id, connect=joined, client_data=notes)
     request.dns_aliases.update(link_aliases(endpoint))
     body.refuse_unread("MacAddress", "DriverOpts", "LinkLocalIPs", "GwPriority")
-    undo = UpdateContainerRequest(container=container.id, disconnect=joined.target)
+    was_connected = any(known.target == network.id for known in spec_of(container).networks)
+    undo = None if was_connected else UpdateContainerRequest(container=container.id, disconnect=network.id)
     await _update(call, request, undo)
     return empty_answer(HTTPStatus.OK)
 

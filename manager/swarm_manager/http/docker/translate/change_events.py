@@ -149,7 +149,7 @@ def _start(old: Task, new: Task, networks: Networks) -> Iterator[_Event]:
 
 def _end(ran: Task, ended: Task, networks: Networks, *, is_stop: bool) -> Iterator[_Event]:
     status = ended.status.container
-    if ran.status.container.paused:  # an engine lets it continue, so that it gets the signal
+    if is_stop and ran.status.container.paused:  # an engine lets it continue, so that it gets the signal
         yield _own(ended, "unpause")
     if status.oom_killed:
         yield _own(ended, "oom")
