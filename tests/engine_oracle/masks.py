@@ -25,4 +25,10 @@ def masked(transcript: dict) -> dict:
             text = text.replace(made, f"<id of step {number}>").replace(made[:12], f"<short id of step {number}>")
     for pattern, mask in _CHOSEN.items():
         text = re.sub(pattern, mask, text)
-    return json.loads(text)
+    copy = json.loads(text)
+    for entry in copy["answers"]:
+        if entry["step"]["name"] == "container" and entry["status"] == 200 and not entry["answer"]["State"]["Running"]:
+            # Under a name of their own, so that their row allows nothing for a running container.
+            for endpoint in entry["answer"]["NetworkSettings"]["Networks"].values():
+                endpoint["DNSNames while stopped"] = endpoint.pop("DNSNames")
+    return copy
