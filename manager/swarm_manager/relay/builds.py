@@ -134,9 +134,14 @@ class BuildRpcs:
         failures = []
         async with self._audit.recorded(*nodes, verb="prune build cache of"):
             for node in nodes:
+                sent = serialized(CallBuildKitRequest(start=start), buildkit.only_request(prune))
                 try:
-                    answers += [answer async for answer in self._relay(node, start, buildkit.only_request(prune))]
-                except UnavailableError as error:
+                    # Not by `_relay`: the end of its first call would end those to the other nodes.
+                    async for raw in self._nodes.call(node.id, "CallBuildKit", sent):
+                        answer = CallBuildKitResponse.FromString(raw)
+                        answer.ClearField("tags")
+                        answers.append(answer)
+                except (UnavailableError, StatusError) as error:
                     failures.append(f"{node_name(node)} ({str(error).rstrip('.')})")
             if failures:
                 raise RefusedError(f"The build cache was pruned, except on {', '.join(failures)}.")
