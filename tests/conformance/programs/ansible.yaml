@@ -35,7 +35,7 @@
         stop_signal: SIGINT
         stop_timeout: 3
         read_only: true
-        capabilities: [NET_ADMIN]
+        capabilities: [SYS_NICE]
         cap_drop: [mknod]
         security_opts: ["no-new-privileges:true"]
         log_driver: json-file
