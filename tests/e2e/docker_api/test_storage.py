@@ -106,7 +106,9 @@ def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, e
         return any(word in cache for cache in caches)
 
     recipe = f"FROM {IMAGE}\nRUN echo WORD >/word\nRUN echo WORD >/other\n"
-    Docker(engine.host, newest_docker(), socket=ENGINE_SOCKET)("build", "-", stdin=recipe.replace("WORD", "of-the-node"))
+    Docker(engine.host, newest_docker(), socket=ENGINE_SOCKET)(
+        "build", "-", stdin=recipe.replace("WORD", "of-the-node")
+    )
     docker("rmi", docker("build", "-q", "-", stdin=recipe.replace("WORD", "of-the-cluster")))
     docker("builder", "prune", "-af", "--filter", "until=1h")
     assert cached("of-the-cluster")

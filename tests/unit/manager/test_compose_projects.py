@@ -137,8 +137,8 @@ async def test_a_container_that_compose_1_recreated_can_leave_its_node(cluster, 
     temporary = f"{OLD_ID}_shop_db_1"
     await cluster.by(caller).add(temporary)
     old = cluster.get(temporary)
-    beside = {"affinities": [{"kind": "container", "pattern": old.service.spec.annotations.name}]}
-    await cluster.add("shop_db_1", placement=beside, restart={"condition": "CONDITION_ANY"})
+    alongside = {"affinities": [{"kind": "container", "pattern": old.service.spec.annotations.name}]}
+    await cluster.add("shop_db_1", placement=alongside, restart={"condition": "CONDITION_ANY"})
     await cluster.start("shop_db_1")
     await cluster.ask(pb.RemoveContainerRequest(container=temporary))
     node = copy_of(cluster.store.snapshot.nodes[old.task.node_id])
