@@ -98,7 +98,7 @@ def _in_namespace(asked: str, project: str, cluster: Cluster | None) -> str:
 
 
 def _while_recreated(name: str, old_id: str, cluster: Cluster | None) -> str:
-    """Return a name alongside the final one, which may share its host names; below it, if that is a namespace itself."""
-    alongside = f"{name}.{old_id}"
-    is_namespace = "_" not in name or policy_of(cluster, alongside) != policy_of(cluster, name)
-    return f"{name}_{old_id}" if is_namespace else alongside
+    """Return a name next to the final one, which may share its host names; below it, if that is a namespace itself."""
+    sibling = f"{name}.{old_id}"
+    is_namespace = "_" not in name or policy_of(cluster, sibling) != policy_of(cluster, name)
+    return f"{name}_{old_id}" if is_namespace else sibling

@@ -64,7 +64,7 @@ async def health_log(engine: EngineHttp, container_id: str) -> HealthLog:
     """Return the results of the health check that the engine still has."""
     found = await engine.get(f"/containers/{container_id}/json")
     health = found["State"].get("Health") or {}
-    log = HealthLog(failing_streak=health.get("FailingStreak"))
+    log = HealthLog(failing_streak=health.get("FailingStreak", 0))
     for check in health.get("Log") or ():
         log.checks.add(
             started_at=check["Start"], finished_at=check["End"], exit_code=check["ExitCode"], output=check["Output"]
