@@ -116,7 +116,7 @@ def find_container(view: View, text: str) -> Owner:
 
 def _is_name_of(owner: Owner, name: str) -> bool:
     if isinstance(owner, Service):
-        return name == docker_name(owner)
+        return name == docker_name(owner) and not owner.pending_delete
     return name in (container_name(owner), owner.status.container.container_id)
 
 

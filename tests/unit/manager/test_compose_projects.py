@@ -261,3 +261,15 @@ async def test_a_pull_chooses_no_image_for_other_namespaces(cluster):
     view = cluster.store.snapshot
     seen = [pulled_digest(view, grants(view, who), "redis") for who in (BOB, EVE, BOTH, LOCAL_ADMIN)]
     assert seen == [digest, "", "", ""]
+
+
+@pytest.mark.parametrize("caller", [BOB, LOCAL_ADMIN])
+async def test_a_removed_container_loses_its_name_before_its_node_answers(cluster, caller):
+    await cluster.by(caller).add("shop-web-1")
+    await cluster.start("shop-web-1")
+    old_id = cluster.get("shop-web-1").id
+    assert not await cluster.ask(pb.RemoveContainerRequest(container="shop-web-1", force=True))
+    assert not await cluster.finds("shop-web-1")
+    assert not await cluster.add("shop-web-1")
+    assert await cluster.finds("shop-web-1")
+    assert await cluster.finds(old_id)
