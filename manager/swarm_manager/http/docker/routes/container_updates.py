@@ -85,7 +85,11 @@ async def connect_container(call: Call) -> Response:
     joined = attachment(network.id, endpoint)
     notes = notes_after_connect(spec_of(container), network, endpoint, joined)
     request = UpdateContainerRequest(container=container.id, connect=joined, client_data=notes)
-    request.dns_aliases.update(link_aliases(endpoint))
+    # Compose repeats the links for each network, and a cluster at version 0.3 refuses a request that adds any.
+    linked = spec_of(container).container.dns_config.aliases
+    for alias, name in link_aliases(endpoint).items():
+        if linked.get(alias) != name:
+            request.dns_aliases[alias] = name
     body.refuse_unread("MacAddress", "DriverOpts", "LinkLocalIPs", "GwPriority")
     was_connected = any(known.target == network.id for known in spec_of(container).networks)
     undo = None if was_connected else UpdateContainerRequest(container=container.id, disconnect=network.id)
