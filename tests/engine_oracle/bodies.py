@@ -74,7 +74,7 @@ INVALID = {
     "networks": [
         {"Name": "host"},
         {"IPAM": {"Config": [{"Subnet": "nonsense"}]}},
-        {"IPAM": {"Config": [{"Subnet": "198.19.0.0/24", "Gateway": "198.19.1.1"}]}},
+        {"IPAM": {"Config": [{"Subnet": "198.19.0.0/33"}]}},
         {"IPAM": {"Config": [{"Subnet": "198.19.0.0/24", "IPRange": "198.19.1.0/25"}]}},
         {"IPAM": {"Config": [{"Subnet": "198.19.0.0/24", "AuxiliaryAddresses": {"a": "198.19.1.1"}}]}},
     ],

@@ -49,3 +49,10 @@ async def test_a_network_of_a_service_is_not_dangling(api):
     await api.ok("POST", "/services/create", {"Name": "joined", "TaskTemplate": task})
     listed = await api.ok("GET", "/networks", filters='{"dangling": ["true"]}')
     assert [network["Name"] for network in listed] == ["idle"]
+
+
+async def test_a_gateway_outside_the_subnet_gets_only_a_warning(api):
+    for number, gateway in enumerate(["172.29.0.1", "172.28.1.1/24", "fd00::1"]):
+        ipam = {"Config": [{"Subnet": f"172.28.{number}.0/24", "Gateway": gateway}]}
+        created = await api.ok("POST", "/networks/create", {"Name": f"lan{number}", "IPAM": ipam})
+        assert "Gateway" in created["Warning"]

@@ -1,5 +1,7 @@
 """Networks in Docker's form. A bridge becomes an overlay, because its containers are on several nodes."""
 
+from ipaddress import ip_address, ip_network
+
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.ids import hex_id
 from swarm_api.objects_pb2 import Network
@@ -77,10 +79,17 @@ def _add_pool(spec: NetworkSpec, pool: Fields, written: IpamConfig) -> None:
         config = spec.ipam.add(
             subnet=pool.text("Subnet"), ip_range=pool.text("IPRange"), reserved=pool.mapping("AuxiliaryAddresses")
         )
-        if written.gateway and written.subnet:  # each node has its own, but no container may get this address
+        if _contains_gateway(written):  # each node has its own, but no container may get this address
             config.reserved["its gateway"] = written.gateway
     elif spec.ipv6:  # the addresses follow those of IPv4
         spec.ipam.add(subnet=pool.text("Subnet"))
+
+
+def _contains_gateway(pool: IpamConfig) -> bool:
+    try:
+        return ip_address(pool.gateway) in ip_network(pool.subnet)
+    except ValueError:
+        return False
 
 
 def network_json(network: Network) -> Json:
