@@ -46,6 +46,8 @@ def _task_error(result, may_change):
 def _testcontainers(run):
     # Ryuk, which removes what a killed test leaves, is an image that only a public registry has.
     settings = (f"PYTHONPATH={clients.testcontainers()}", "TESTCONTAINERS_RYUK_DISABLED=true")
+    if Path("/.dockerenv").exists():  # the testbed's hosts see this file, and would be taken for containers
+        settings += ("TESTCONTAINERS_CONNECTION_MODE=docker_host",)
     return run(*settings, sys.executable, PROGRAMS / "with_testcontainers.py")
 
 
