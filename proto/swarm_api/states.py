@@ -29,6 +29,9 @@ TERMINAL: frozenset[int] = frozenset(
 #: Desired states of tasks that should run.
 WANTED: frozenset[int] = frozenset({TaskState.TASK_STATE_READY, TaskState.TASK_STATE_RUNNING})
 
+#: The act of copying files into a container that has not run yet, in the words of an engine's event.
+FILES_GIVEN = "extract-to-dir"
+
 _WAITING_FOR = {
     TaskStatus.WAITING_FOR_NODE: "waits for a node",
     TaskStatus.WAITING_FOR_ADDRESS: "waits for an address",
@@ -142,6 +145,11 @@ def is_standalone(obj: Service | Task) -> bool:
 def is_at_rest(obj: Service | Task) -> bool:
     """Say whether it is a standalone container that is not meant to run: only created, stopped, or exited."""
     return is_standalone(obj) and (obj.run.stopped or not obj.run.number)
+
+
+def was_given_files(run: RunStatus) -> bool:
+    """Say whether files were copied into the container before its first start, as compose does with some configs."""
+    return bool(run.acts) and run.acts[0].action == FILES_GIVEN
 
 
 def has_ended(run: RunStatus, number: int) -> bool:

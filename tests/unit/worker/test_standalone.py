@@ -83,3 +83,11 @@ def test_an_unhealthy_container_keeps_running() -> None:
     story.happens(events.HealthChanged("t1", "c1", Health.UNHEALTHY))
     assert story.done(Step.INSPECT, seen(Phase.RUNNING, 1, health=Health.UNHEALTHY)) == []
     assert (story.last.state, story.last.container.run.health) == (TASK_STATE_RUNNING, "unhealthy")
+
+
+def test_later_commands_do_not_make_it_forget_the_files_that_it_was_given() -> None:
+    story = running()
+    for action in ["extract-to-dir", *["exec_die"] * 40]:
+        story.happens(events.ActedOn("t1", action, {}))
+    acts = story.last.container.run.acts
+    assert (acts[0].action, acts[-1].number, len(acts)) == ("extract-to-dir", 41, 17)

@@ -212,7 +212,7 @@ class PauseChanged:
 
 @dataclass(frozen=True, slots=True)
 class ActedOn:
-    """A container got a signal, or a command in it began or ended. The words are those of an engine's events."""
+    """A container got a signal or files, or a command in it began or ended, in the words of an engine's events."""
 
     task_id: str
     action: str

@@ -12,6 +12,7 @@ Theory of operation
 from datetime import datetime
 
 from swarm_api.objects_pb2 import RunStatus
+from swarm_api.states import was_given_files
 from swarm_api.types_pb2 import RestartPolicy, TaskState
 
 from swarm_worker.core.events import ActedOn, Container, Health, Phase, Step
@@ -104,10 +105,11 @@ def report_news(record: TaskRecord, waiting: str) -> None:
 
 
 def note_act(record: TaskRecord, event: ActedOn) -> None:
-    """Add a signal or a command to the next report."""
+    """Add a signal, a copy or a command to the next report."""
     acts = record.run.acts
     acts.add(number=acts[-1].number + 1 if acts else 1, action=event.action, attributes=event.attributes)
-    del acts[:-_KEPT_ACTS]
+    lasting = 1 if was_given_files(record.run) else 0  # the leader needs that one when this node is down
+    del acts[lasting:-_KEPT_ACTS]
 
 
 def take_answer(record: TaskRecord, step: Step, container: Container) -> None:

@@ -23,9 +23,10 @@ from swarm_api.containers_pb2 import (
     PutArchiveStart,
     StatPathRequest,
 )
+from swarm_api.states import FILES_GIVEN
 from swarm_api.streams.payloads import carrying
 
-from swarm_worker.core.events import Phase
+from swarm_worker.core.events import ActedOn, Phase
 from swarm_worker.engine.calls import archives, containers
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.rpc.memory_mounts import MemoryMounts
@@ -77,9 +78,12 @@ class ArchiveRpcs(ContainerRpcs):
         """Extract a tar archive in a folder of a task's container."""
         start = (await anext(requests)).start
         container_id = await self._ready_for_copy(start.task_id)
+        is_new = self._container(start.task_id).phase is Phase.CREATED
         try:
             async with asyncio.timeout(None) as stall:
                 await self._extract(container_id, start, _data(requests, stall))
+                if is_new:
+                    self._tasks.post(ActedOn(start.task_id, FILES_GIVEN, {}))
                 return PutArchiveResponse()
         except TimeoutError as error:
             raise RefusedError(_STALLED) from error

@@ -6,7 +6,7 @@ from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import RunStatus, Service, Task, TaskStatus
 from swarm_api.spec.networks import shared_service
 from swarm_api.standalone_pb2 import ClusterContainer
-from swarm_api.states import is_at_rest, is_standalone
+from swarm_api.states import is_at_rest, is_standalone, was_given_files
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.access.container_names import docker_name
@@ -94,7 +94,10 @@ def obstacle(view: View, service: Service, task: Task) -> str:
     if is_stopping or needs_another_node(view, service, task):  # the next plan decides
         return ""
     if is_away(view, task) and not is_settled(service, task):
-        return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
+        reason = f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
+        if was_given_files(run):
+            reason += ". Only that node has the files that were copied into it; to run it elsewhere, recreate it"
+        return reason
     return service.planning_error or ("" if _awaits_new_partner(view, task) else task.status.err)
 
 

@@ -7,7 +7,7 @@ from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constr
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.platforms import can_run
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import has_left, is_rebooting
+from swarm_api.states import has_left, is_rebooting, was_given_files
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -84,6 +84,8 @@ class NodeRules:
         if node.status.state == NodeState.NODE_STATE_DOWN:
             if has_left(node) or has_lost_volume(view, task, node):  # the machine returns as another node, if at all
                 return Stay.LOST
+            if was_given_files(task.status.container.run):  # elsewhere it would run without its settings
+                return Stay.MAY_STAY
             waits = (is_rebooting(node) or is_held(node)) and not has_lost_partner(view, task)
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):

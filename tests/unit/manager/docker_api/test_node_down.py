@@ -56,6 +56,7 @@ class Nodes:
         done.status.state = state if is_wanted(task) else TASK_STATE_SHUTDOWN
         done.status.container.container_id = task.id
         run = RunStatus(number=task.run.number, phase=phase, spec_version=task.spec_version.index)
+        run.acts.extend(task.status.container.run.acts)
         done.status.container.run.CopyFrom(run)
         if done != task:
             self.api.store.put(done)
@@ -151,6 +152,19 @@ async def test_a_start_that_needs_the_nodes_data_fails_and_happens_later(api, no
     status, answer = await api.send("POST", "/containers/a/start")
     assert (status, "data" in answer["message"]) == (409, True)
     assert await nodes.status() != "running"
+    nodes.set_state(first.node_id, NODE_STATE_READY)
+    assert (await nodes.status(), nodes.running()) == ("running", [first.id])
+
+
+@with_any_policy
+async def test_it_is_not_made_again_without_the_files_that_it_was_given(api, nodes, policy):
+    first = copy_of(await nodes.started(policy))
+    first.status.container.run.acts.add(number=1, action="extract-to-dir")
+    api.store.put(first)
+    nodes.set_state(first.node_id, NODE_STATE_DOWN)
+    status, answer = await api.send("POST", "/containers/a/start")
+    assert status == 409
+    assert "copied into it" in answer["message"]
     nodes.set_state(first.node_id, NODE_STATE_READY)
     assert (await nodes.status(), nodes.running()) == ("running", [first.id])
 
