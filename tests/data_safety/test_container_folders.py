@@ -164,6 +164,23 @@ def test_a_container_of_the_previous_release_gets_its_record_without_a_restart(r
     assert len(run.world.written["/data"]) == 1
 
 
+def test_a_start_waits_for_a_folder_that_the_previous_release_did_not_record(run):
+    cluster = copy_of(run.world.snapshot.cluster)
+    cluster.version = str(Release(0, 3))
+    run.world.put(cluster)
+    spec = binding("db", "/data")
+    spec.task.ClearField("restart")
+    run.request(CreateContainerRequest(spec=spec))
+    run.request(SetContainerRunRequest(container="db"))
+    run.world.settle()
+    take(run, "cut n1")
+    run.request(SetContainerRunRequest(container="db"))
+    run.world.settle()
+    assert not node_of(run, "db")
+    take(run, "heal n1")
+    assert node_of(run, "db") == "n1"
+
+
 def test_the_records_stay_bounded(run, monkeypatch):
     monkeypatch.setattr(container_folders, "MAX_UNUSED_FOLDERS", 3)
     take(run, "compose-up db /kept")

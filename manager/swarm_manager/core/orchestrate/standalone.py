@@ -32,6 +32,7 @@ from swarm_manager.core.orchestrate.healing import finish_replacement, heal
 from swarm_manager.core.orchestrate.reap import reap_service, reap_slot
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.task_template import task_template
+from swarm_manager.core.schedule.folders import bound_paths, recorded_nodes
 from swarm_manager.core.schedule.inherited_mounts import kept_for
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -70,8 +71,16 @@ def needs_another_node(view: View, service: Service, task: Task) -> bool:
     """Say whether a node that is down, and not expected back, has yet to create or start the container."""
     if service.run.stopped or not is_away(view, task):
         return False
+    if task.status.container.run.number and task.node_id in view.nodes and _writes_unrecorded_folder(view, service):
+        return False
     is_due = task.status.state < TASK_STATE_READY or task.status.container.run.number < service.run.number
     return is_due and NodeRules(service).verdict(view, task) is Stay.LOST
+
+
+def _writes_unrecorded_folder(view: View, service: Service) -> bool:
+    """Say whether nothing would keep a new task with the container's data, as for one that release 0.3 has placed."""
+    written = (path for path, writes in bound_paths(service.spec.task).items() if writes)
+    return any(not recorded_nodes(view, path, name_of(service)) for path in written)
 
 
 def _is_kept_running(service: Service) -> bool:
