@@ -143,7 +143,7 @@ async def test_the_exception_is_narrow(manager: OneManager) -> None:
 def test_a_viewer_is_offered_only_reads() -> None:
     offered = abilities("ann", Grants([RoleBinding(role="viewer")], BUILT_IN), RULES.values()).rpcs
     of_everyone = abilities("ann", Grants([], {}), RULES.values()).rpcs
-    reads = ("Get", "List", "Read", "Watch", "Wait", "Find", "Preview", "Diff")
+    reads = ("Get", "List", "Read", "Watch", "Wait", "Find", "Preview", "Diff", "Measure")
     assert "ReadLogs" in offered
     assert [rpc for rpc in offered if rpc not in of_everyone and not rpc.startswith(reads)] == []
     assert set(ALSO_NEEDED) <= set(abilities("root", EVERYTHING, RULES.values()).rpcs)
