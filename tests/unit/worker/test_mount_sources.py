@@ -1,6 +1,7 @@
 """What a node says of the folders and volumes that a deploy mounts."""
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest
@@ -36,11 +37,12 @@ def test_the_innermost_and_latest_file_system_counts() -> None:
     assert on_shared_file_systems(["/my nas/a", "/my nas/disk/a", "/my nastier"], table) == {"/my nas/a"}
 
 
-def test_a_container_that_moved_gets_no_empty_folder_for_the_files_that_it_read(tmp_path: Path) -> None:
-    mount = {"source": str(tmp_path / "html"), "read_only": True, "bind_create_source": True}
-    task = Task(replaces="earlier", spec={"standalone": {}, "container": {"mounts": [mount]}})
-    with pytest.raises(RefusedError, match="html does not exist on node n2"):
+def test_a_container_that_moved_gets_no_empty_folder_for_the_files_that_it_read() -> None:
+    with TemporaryDirectory(dir="/tmp") as folder:  # `tmp_path` may be in /dev/shm, where no path counts as data
+        mount = {"source": f"{folder}/html", "read_only": True, "bind_create_source": True}
+        task = Task(replaces="earlier", spec={"standalone": {}, "container": {"mounts": [mount]}})
+        with pytest.raises(RefusedError, match="html does not exist on node n2"):
+            provide_sources(task, "n2")
+        task.replaces = ""
         provide_sources(task, "n2")
-    task.replaces = ""
-    provide_sources(task, "n2")
-    assert (tmp_path / "html").is_dir()
+        assert Path(folder, "html").is_dir()
