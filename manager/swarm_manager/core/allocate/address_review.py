@@ -93,16 +93,28 @@ def _why_unusable(network: Network, text: str, subnet: str) -> str | None:
     address, whole = ip_address(text), ip_network(subnet, strict=False)
     if address not in whole or address in (whole[0], whole[-1]):
         return f"it is not a host's address of {subnet}; choose one that is"
-    if any(text in (ipam.gateway, *ipam.reserved.values()) for ipam in network.spec.ipam):
+    is_reserved = any(text in (ipam.gateway, *ipam.reserved.values()) for ipam in network.spec.ipam)
+    if is_reserved and not _is_unused_gateway(network, text):
         return "the network reserves it; choose another"
     if any(address in ip_network(part) for part in network.attachable_ranges.values()):
         return "a node keeps it for plain containers; choose one in the lower half of the subnet"
     return None
 
 
+def _is_unused_gateway(network: Network, address: str) -> bool:
+    """Say whether a client of Docker's API named this gateway for an overlay, where each node has its own."""
+    return not is_macvlan(network.spec) and any(pool.gateway == address for pool in network.spec.written.pools)
+
+
 def address_warnings(view: View, network: Network, services: list[Service]) -> Iterator[str]:
     """Say which named addresses are in use, and whether the network will be full."""
     for service in services:
+        ipv4, _ = chosen_addresses(service.spec.task, network.id)
+        if ipv4 and _is_unused_gateway(network, ipv4):
+            yield (
+                f"The address {ipv4} of {name_of(service)} is also named as the gateway of {name_of(network)}, but "
+                "nothing is routed through it: each node has its own gateway."
+            )
         if network.subnet and is_given_away(view, network, service):
             yield (
                 f"The address that {name_of(service)} names in {name_of(network)} is in use, so its task gets another; "

@@ -1,5 +1,11 @@
 """Networks and volumes through Docker's API."""
 
+import pytest
+from swarm_api.standalone_pb2 import CreateContainerRequest
+from swarm_manager.rpc.status import StatusError
+
+from tests.unit.manager.docker_api.test_answers import RPCS
+
 
 async def test_a_bridge_is_an_overlay_that_reads_back_as_a_bridge(api):
     body = {"Name": "front", "Driver": "bridge", "Labels": {"a": "b"}, "Options": {"bridge.name": "br0"}}
@@ -56,3 +62,20 @@ async def test_a_gateway_outside_the_subnet_gets_only_a_warning(api):
         ipam = {"Config": [{"Subnet": f"172.28.{number}.0/24", "Gateway": gateway}]}
         created = await api.ok("POST", "/networks/create", {"Name": f"lan{number}", "IPAM": ipam})
         assert "Gateway" in created["Warning"]
+
+
+async def test_the_named_gateway_as_a_fixed_address_gets_only_a_warning(api):
+    pool = {"Subnet": "172.28.0.0/24", "Gateway": "172.28.0.1", "AuxiliaryAddresses": {"printer": "172.28.0.9"}}
+    await api.ok("POST", "/networks/create", {"Name": "lan", "IPAM": {"Config": [pool]}})
+    api.manager.lead()
+
+    async def create(name, address):
+        task = {"container": {"image": "a:1"}, "networks": [{"target": "lan", "addresses": [address]}]}
+        request = CreateContainerRequest(spec={"annotations": {"name": name}, "task": task})
+        return await api.door.handle(api.caller, RPCS + "CreateContainer", request.SerializeToString())
+
+    assert "gateway" in str(await create("router", "172.28.0.1"))
+    api.manager.lead()
+    assert "172.28.0.1" in [joined.address for task in api.store.snapshot.tasks.values() for joined in task.networks]
+    with pytest.raises(StatusError, match="reserves it"):
+        await create("other", "172.28.0.9")
