@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from swarm_api.control_pb2 import CreateServiceRequest
+from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.ids import hex_id, new_id, short_id
 from swarm_api.kinds import NETWORK, SERVICE, name_of
 from swarm_api.objects_pb2 import Service, WantedRun
@@ -19,6 +20,7 @@ from swarm_api.standalone_pb2 import (
 from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import EndpointSpec, RestartPolicy
 
+from swarm_manager.control import engine_networks
 from swarm_manager.control.container_reads import ContainerReadRpcs, find_container
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.network_waits import NetworkWaitRpcs
@@ -169,6 +171,7 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
             run.stopped = True
             service.run.CopyFrom(run)
     elif request.action == request.ACTION_RESTART or is_dead or not _is_started(view, service):
+        engine_networks.refuse_start_outside(service)
         _refuse_unfit_place(view, service)
         if is_at_rest(service):
             _refuse_ports_of_others(view, service)
@@ -211,7 +214,7 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
         if policy_of(view.cluster, name_of(service)) != policy:
             raise RefusedError(f"The name {request.name} is under another policy; create a new container there.")
     spec = copy_of(service.spec)
-    _change_networks(view, spec, request, is_started=_is_started(view, service))
+    _change_networks(view, service, spec, request)
     for name in ("restart", "resources"):
         if request.HasField(name):
             getattr(spec.task, name).CopyFrom(getattr(request, name))
@@ -226,19 +229,23 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
     service.spec_changed_by = caller_name()
 
 
-def _change_networks(view: View, spec: ServiceSpec, request: UpdateContainerRequest, *, is_started: bool) -> None:
+def _change_networks(view: View, service: Service, spec: ServiceSpec, request: UpdateContainerRequest) -> None:
     name, attachments = spec.annotations.name, spec.task.networks
-    if request.disconnect:
+    if request.disconnect in ENGINE_NETWORKS:
+        engine_networks.leave(view, service, spec, request.disconnect)
+    elif request.disconnect:
         network = find(view, NETWORK, request.disconnect)
         attachment = next((attachment for attachment in attachments if attachment.target == network.id), None)
         if attachment is None:
             raise RefusedError(f"Container {name} is not connected to the network {name_of(network)}.")
         attachments.remove(attachment)
-    if request.HasField("connect"):
+    if request.connect.target in ENGINE_NETWORKS:
+        engine_networks.join(service, spec, request.connect)
+    elif request.HasField("connect"):
         network = find(view, NETWORK, request.connect.target)
         for attachment in list(attachments):
             if attachment.target == network.id:
-                if not is_started and set(request.connect.addresses) <= set(attachment.addresses):
+                if not _is_started(view, service) and set(request.connect.addresses) <= set(attachment.addresses):
                     return  # as in an engine, the first connection stays
                 raise AlreadyExistsError(f"Container {name} is already connected to the network {name_of(network)}.")
             if attachment.target == "bridge":  # what a container has without naming any

@@ -19,6 +19,8 @@ M = TypeVar("M", bound=Message)
 AUTOMATIC_ROLLBACK = "automatic rollback"
 _ROUTER_IMAGE = re.compile(r"(^|/)(traefik|caddy-docker-proxy|nginx-proxy)([:@]|$)")
 _PROTOCOLS = {number: label(PortConfig.Protocol, number) for number in PortConfig.Protocol.values()}
+#: On the service of a standalone container, where Docker's clients do not see it.
+LEFT_NETWORK_LABEL = "docker.network.left"
 
 
 def copy_of(message: M) -> M:
@@ -103,3 +105,8 @@ def mentions_routes(service: Service) -> bool:
 def networks_of_service(service: Service) -> set[str]:
     """The networks a service's spec names."""
     return {attachment.target for attachment in service.spec.task.networks}
+
+
+def left_network(service: Service) -> str:
+    """Return the engines' network from which a standalone container is disconnected, or nothing."""
+    return service.spec.annotations.labels.get(LEFT_NETWORK_LABEL, "")

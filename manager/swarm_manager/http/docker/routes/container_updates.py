@@ -3,6 +3,8 @@
 from contextlib import suppress
 from http import HTTPStatus
 
+from swarm_api.defaults import ENGINE_NETWORKS
+from swarm_api.ids import hex_id
 from swarm_api.standalone_pb2 import UpdateContainerRequest
 
 from swarm_manager.errors import BadRequestError
@@ -25,6 +27,13 @@ from swarm_manager.http.docker.translate.containers import spec_of
 from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
+
+_UNSUPPORTED = ("MacAddress", "DriverOpts", "LinkLocalIPs", "GwPriority")
+
+
+def _engine_network(call: Call) -> str:
+    """Return the name of the path's network if it is one of the engines' own, or nothing."""
+    return next((name for name in ENGINE_NETWORKS if call.path("id") in (name, hex_id(name))), "")
 
 
 async def _update(call: Call, request: UpdateContainerRequest, undo: UpdateContainerRequest | None = None) -> list[str]:
@@ -75,12 +84,17 @@ async def update_container(call: Call) -> Response:
 
 @routes.post(
     "/networks/{id}/connect",
-    differs="Only the cluster's networks. Links hold in all of the container's networks, and stay.",
+    differs="`bridge` and `none` only before the first start. Links hold in all of the container's networks, and stay.",
 )
 async def connect_container(call: Call) -> Response:
     """Have a container join a network."""
     body = await call.body()
     container, endpoint = await find_container(call, body.text("Container")), body.child("EndpointConfig")
+    if target := _engine_network(call):
+        request = UpdateContainerRequest(container=container.id, connect=attachment(target, endpoint))
+        body.refuse_unread("Links", *_UNSUPPORTED)
+        await _update(call, request)
+        return empty_answer(HTTPStatus.OK)
     network = await named_network(call)
     joined = attachment(network.id, endpoint)
     notes = notes_after_connect(spec_of(container), network, endpoint, joined)
@@ -90,17 +104,21 @@ async def connect_container(call: Call) -> Response:
     for alias, name in link_aliases(endpoint).items():
         if linked.get(alias) != name:
             request.dns_aliases[alias] = name
-    body.refuse_unread("MacAddress", "DriverOpts", "LinkLocalIPs", "GwPriority")
+    body.refuse_unread(*_UNSUPPORTED)
     was_connected = any(known.target == network.id for known in spec_of(container).networks)
     undo = None if was_connected else UpdateContainerRequest(container=container.id, disconnect=network.id)
     await _update(call, request, undo)
     return empty_answer(HTTPStatus.OK)
 
 
-@routes.post("/networks/{id}/disconnect", differs="Only the cluster's networks.")
+@routes.post(
+    "/networks/{id}/disconnect",
+    differs="`bridge` and `none` only before the first start, which is refused until it is connected to that again.",
+)
 async def disconnect_container(call: Call) -> Response:
     """Have a container leave a network."""
     body = await call.body()
     container = await find_container(call, body.text("Container"))
-    await _update(call, UpdateContainerRequest(container=container.id, disconnect=(await named_network(call)).id))
+    target = _engine_network(call) or (await named_network(call)).id
+    await _update(call, UpdateContainerRequest(container=container.id, disconnect=target))
     return empty_answer(HTTPStatus.OK)

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.types_pb2 import NetworkAttachmentConfig
 
+from swarm_manager.core.state.objects import left_network
 from swarm_manager.http.docker.translate.container_networks import DEFAULT_MODES, prefix_length
 from swarm_manager.http.docker.translate.container_notes import Notes, notes_of
 from swarm_manager.http.docker.translate.container_shapes import ENDPOINT
@@ -92,6 +93,7 @@ def endpoints_json(container: ClusterContainer, spec: TaskSpec, notes: Notes, ne
             network = networks.get(wanted.target) or Network(id=wanted.target)
             endpoint = _UNCONNECTED | _choices(wanted) | _notes_on(network, notes) | _addresses(container, network)
             shown[network.spec.annotations.name or network.id] = endpoint
+    shown.pop(left_network(container.service), None)
     return shown
 
 

@@ -129,7 +129,8 @@ def _host_config_json(container: ClusterContainer, notes: Notes) -> Json:
 
 
 def _network_mode(spec: TaskSpec, notes: Notes, endpoints: Json) -> str:
-    return str(notes.host.get("NetworkMode") or next(iter(endpoints), "") or spec.networks[0].target)
+    target = spec.networks[0].target if spec.networks else "bridge"
+    return str(notes.host.get("NetworkMode") or next(iter(endpoints), target))
 
 
 def _exposed(container: ClusterContainer, notes: Notes) -> list[str]:

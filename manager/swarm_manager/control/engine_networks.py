@@ -1,0 +1,57 @@
+"""Lets a new container leave `bridge` or `none` and join it again, as updaters do.
+
+Nodes cannot take a container out of these networks. So one that has left is marked, and cannot start until it is back.
+"""
+
+from swarm_api.features import feature_refusal
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.networks import is_network
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.types_pb2 import NetworkAttachmentConfig
+
+from swarm_manager.core.state.objects import LEFT_NETWORK_LABEL, left_network
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import BadRequestError, RefusedError
+
+
+def leave(view: View, service: Service, spec: ServiceSpec, network: str) -> None:
+    """Mark `spec`, the container's next one, as disconnected from this network of the engines."""
+    _refuse_unchangeable(service, network)
+    if (version := cluster_version(view.cluster)) < Release(0, 4):  # an older leader would start it
+        raise RefusedError(feature_refusal(f"A disconnect from {network}", version))
+    targets = [attachment.target for attachment in spec.task.networks] or ["bridge"]
+    if left_network(service) or network not in targets:
+        raise RefusedError(f"Container {name_of(service)} is not connected to the network {network}.")
+    spec.annotations.labels[LEFT_NETWORK_LABEL] = network
+
+
+def join(service: Service, spec: ServiceSpec, wanted: NetworkAttachmentConfig) -> None:
+    """Take the mark from `spec`, the container's next one."""
+    _refuse_unchangeable(service, wanted.target)
+    mode = next((joined.target for joined in spec.task.networks if not is_network(joined.target)), "bridge")
+    if wanted.target != mode:
+        raise RefusedError(f"Container {name_of(service)} has another network mode, and cannot join {wanted.target}.")
+    if wanted.aliases or wanted.addresses:
+        raise BadRequestError(f"The network {wanted.target} has no aliases or fixed addresses; leave them out.")
+    if left_network(service):
+        del spec.annotations.labels[LEFT_NETWORK_LABEL]
+
+
+def refuse_start_outside(service: Service) -> None:
+    """Raise RefusedError if the container would run in a network that it has left."""
+    if network := left_network(service):
+        raise RefusedError(
+            f"Container {name_of(service)} cannot start while it is disconnected from {network}; connect it to "
+            f"{network} again, or create it with another network."
+        )
+
+
+def _refuse_unchangeable(service: Service, network: str) -> None:
+    if network == "host":
+        raise RefusedError("No container can join or leave the network host; create it again with another network.")
+    if service.run.number:
+        raise RefusedError(
+            f"Container {name_of(service)} can join or leave {network} only before its first start; create it again."
+        )
