@@ -108,7 +108,7 @@ class DockerRuntime:
     def start(self, container_id: str) -> Container:
         """See `Runtime.start`."""
         with _retried_without_network(), self._api.call(LONG_TIMEOUT_S) as client:
-            despite_lost_first_network(client, lambda: client.start(container_id))
+            despite_lost_first_network(client, container_id, lambda: client.start(container_id))
             inspected = client.inspect_container(container_id)
         self._check_mac_addresses(inspected)
         container = parse.container(inspected)

@@ -21,13 +21,15 @@ _LABELS = {naming.NETWORK_ID_LABEL: "placeholder"}
 _lock = threading.Lock()  # several containers may need the same name
 
 
-def despite_lost_first_network(client: docker.APIClient, call: Callable[[], object]) -> None:
+def despite_lost_first_network(client: docker.APIClient, container_id: str, call: Callable[[], object]) -> None:
     """Make the call, and repeat it with a placeholder if the engine misses the container's first network."""
     try:
         call()
     except docker.errors.APIError as error:
         if (lost := _LOST.search(str(error))) is None:
             raise
+        if lost[1] in (client.inspect_container(container_id)["NetworkSettings"]["Networks"] or ()):
+            raise  # it has not left that network, and has to wait for the real one
         body = {"Name": lost[1], "ConfigOnly": True, "Labels": _LABELS}  # it has no device and no subnet
         url = f"{client.base_url}/v{client.api_version}/networks/create"
         with _lock:

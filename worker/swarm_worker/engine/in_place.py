@@ -50,4 +50,4 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
                 ipv6_address=attachment.ipv6_address or None,
                 mac_address=mac,
             )
-            despite_lost_first_network(client, connect)
+            despite_lost_first_network(client, container_id, connect)
