@@ -183,6 +183,14 @@ class Testbed:
         """Boot a host again with the engine options of this testbed."""
         host.power_on(self.engine_options())
 
+    def boot_again(self, name: str) -> None:
+        """Boot a machine that has shut down for a reboot, unless the testbed was taken down meanwhile."""
+        with self._locked():
+            if self.layout.host_folder(name).is_dir():
+                self.power_on(self.host(name))
+            elif not any(self.layout.folder.iterdir()):
+                self.layout.folder.rmdir()  # the lock has made it
+
     def _boot(self, hosts: Sequence[Host], names: Sequence[str]) -> None:
         images = catalogue.build(names) if names else []
         blank = [host for host in hosts if seed.is_blank(host)] if images else []

@@ -249,6 +249,10 @@ class Host:
     def _boot_argv(self) -> list[str]:
         return ["sh", "-c", _BOOT, "boot", str(self.folder), self.name]
 
+    def _launcher_argv(self) -> list[str]:
+        """A command that stays outside the host, and runs the boot as its child. A plain host needs none."""
+        return []
+
     def _start_init(self) -> None:
         self.cgroup.create()
         booted = self.folder / "booted"
@@ -258,7 +262,8 @@ class Host:
         boot = self._boot_argv()
         join = ["sh", "-c", RUNS_SCRIPT, str(self.cgroup.procs_file)]
         log = self.folder / "init.log"
-        parent = ProcessRef.of(spawn_detached([*join, *unshare, *boot], log, self.environment()))
+        launcher = self._launcher_argv()
+        parent = ProcessRef.of(spawn_detached([*launcher, *join, *unshare, *boot], log, self.environment()))
 
         def is_up() -> bool:
             if parent is None or not parent.alive():
@@ -267,7 +272,8 @@ class Host:
 
         wait_until(is_up, f"the boot of {self.name}", timeout_s=15, period_s=0.002)
         assert parent is not None
-        self._remember_init(children(parent.pid))
+        unshare_pids = children(parent.pid) if launcher else [parent.pid]
+        self._remember_init([init_pid for pid in unshare_pids for init_pid in children(pid)])
 
     def _remember_init(self, pids: list[int]) -> None:
         ref = ProcessRef.of(pids[0]) if pids else None

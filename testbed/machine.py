@@ -1,7 +1,8 @@
 """A machine: a host that boots a fresh Debian, with systemd as its init, and sees no file of ours.
 
 It is for what happens before Raftswarm runs: installing, logging in by ssh, rebooting. It has no engine until one is
-installed. Its users are root and admin (password: admin), who may use sudo.
+installed. Its users are root and admin (password: admin), who may use sudo. After `systemctl reboot` it boots again by
+itself, in new namespaces and with a new boot id.
 
     <testbed>/<host>/
         layers                 the folders of its root, from roots.py
@@ -14,12 +15,14 @@ sees no disks. Its control groups are v2; they have no controllers where this ma
 
 from __future__ import annotations
 
+import shlex
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.host import RUNS_SCRIPT, Host
-from testbed.layout import SYSTEM_PATH
+from testbed.layout import CHECKOUT, SYSTEM_PATH
 from testbed.process import run, wait_until
 
 _HOST_KEY = "root/etc/ssh/ssh_host_ed25519_key"
@@ -56,6 +59,12 @@ mount --make-rshared /
 exec env -i container=testbed "$@"
 """
 
+# Runs outside the machine. When the init of a PID namespace asks the kernel for a reboot, it ends as if by SIGHUP.
+_LAUNCH = """
+"$@"
+[ $? = 129 ] && cd {checkout} && exec {boot_again}
+"""
+
 
 class Machine(Host):
     """One machine of a testbed."""
@@ -83,8 +92,7 @@ class Machine(Host):
         signs = [self.path("/run/boot_id"), self.path("/run/systemd/private")]  # its own root, then its own systemd
         wait_until(lambda: all(map(Path.exists, signs)), f"the start of {self.name}'s systemd", _BOOT_S)
         self.run(["systemctl", "is-system-running", "--wait"], check=False, timeout_s=_BOOT_S)
-        self.engine.socket.unlink(missing_ok=True)
-        self.engine.socket.symlink_to(self.path("/run/docker.sock"))
+        run(["ln", "--symbolic", "--force", self.path("/run/docker.sock"), self.engine.socket])  # `reboot` awaits this
 
     def shut_down(self) -> None:
         """Have systemd stop all units and end."""
@@ -93,8 +101,10 @@ class Machine(Host):
         self.power_off()
 
     def reboot(self) -> None:
-        self.shut_down()
-        self.power_on()
+        """Reboot as its admin would, and wait until systemd has started all again."""
+        old_socket = self.path("/run/docker.sock")
+        self.run(["systemctl", "reboot"], check=False)  # it may be stopped itself
+        wait_until(lambda: self.engine.socket.readlink() != old_socket, f"the reboot of {self.name}", 2 * _BOOT_S)
 
     def shell(self, script: str, *, check: bool = True, timeout_s: float = 300) -> subprocess.CompletedProcess[str]:
         """Run commands as root in /root, up to the first that fails."""
@@ -118,6 +128,11 @@ class Machine(Host):
 
     def _prepare_disk(self) -> None:
         """Nothing: `provision` has, and what the machine changed since then stays."""
+
+    def _launcher_argv(self) -> list[str]:
+        boot_again = [sys.executable, "-m", "testbed.boot_again", self._layout.name, str(self._layout.root), self.name]
+        script = _LAUNCH.format(checkout=shlex.quote(str(CHECKOUT)), boot_again=shlex.join(boot_again))
+        return ["sh", "-c", script, "launch"]
 
     def _boot_argv(self) -> list[str]:
         self.cgroup.delegate()
