@@ -297,6 +297,7 @@ class EndpointAssignment(_message.Message):
     SERVING_FIELD_NUMBER: _builtins.int
     SLOT_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
+    UNREADY_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     network_id: _builtins.str
     address: _builtins.str
@@ -309,7 +310,9 @@ class EndpointAssignment(_message.Message):
     """healthy, running and wanted: gets traffic"""
     slot: _builtins.int
     hostname: _builtins.str
-    """the container's, while it serves"""
+    """the container's, while it serves or is `unready`"""
+    unready: _builtins.bool
+    """it starts, is not ready or stops: no traffic, but its own stack finds it by name"""
     def __init__(
         self,
         *,
@@ -322,10 +325,11 @@ class EndpointAssignment(_message.Message):
         serving: _builtins.bool = ...,
         slot: _builtins.int = ...,
         hostname: _builtins.str = ...,
+        unready: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "slot", b"slot", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "slot", b"slot", "task_id", b"task_id", "unready", b"unready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

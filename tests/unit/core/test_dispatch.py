@@ -17,6 +17,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.transaction import Transaction
 
 from tests.unit.core.simulated import SimulatedCluster, events_between, service_spec
+from tests.unit.manager import stores
 
 
 def with_secret(name: str, constraint: str) -> SimulatedCluster:
@@ -214,6 +215,34 @@ def test_a_node_that_lies_takes_no_names(hostname: str) -> None:
     txn.put(ObjectKind.OBJECT_KIND_NODE, liar)
     sent = assignments_for(txn, "n1").values()
     assert [item.endpoint.hostname for item in sent if item.HasField("endpoint")] == ["n1" if hostname else ""]
+
+
+@pytest.mark.parametrize(
+    ("desired", "state", "is_named"),
+    [
+        ("RUNNING", "ASSIGNED", True),
+        ("RUNNING", "STARTING", True),
+        ("SHUTDOWN", "RUNNING", True),
+        ("READY", "READY", False),  # the slot's name is still its predecessor's
+        ("SHUTDOWN", "READY", False),
+    ],
+)
+def test_a_task_has_its_names_from_its_start_to_its_end(desired: str, state: str, is_named: bool) -> None:
+    cluster = SimulatedCluster("n1")
+    settings = stores.cluster()
+    settings.id = "cluster"
+    cluster.put(settings)
+    spec = service_spec("db", networks=(cluster.add_network("back"),))
+    spec.task.container.hostname = "box"
+    cluster.create(spec)
+    cluster.run()
+    txn = Transaction(cluster.snapshot)
+    (task,) = map(copy_of, txn.tasks.values())
+    task.desired_state = TaskState.Value(f"TASK_STATE_{desired}")
+    task.status.state = TaskState.Value(f"TASK_STATE_{state}")
+    txn.put(ObjectKind.OBJECT_KIND_TASK, task)
+    (sent,) = [item.endpoint for item in assignments_for(txn, "n1").values() if item.HasField("endpoint")]
+    assert (sent.serving, sent.unready, sent.hostname) == (False, is_named, "box" if is_named else "")
 
 
 def test_a_label_alone_makes_no_service_part_of_a_stack() -> None:

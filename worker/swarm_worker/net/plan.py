@@ -42,6 +42,7 @@ class EndpointView(NamedTuple):
     node_address: str
     serving: bool
     hostname: str = ""
+    unready: bool = False  # it does not serve, but has its names
 
 
 @dataclass(frozen=True, order=True)
@@ -439,7 +440,15 @@ def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tu
 def _endpoint(item: EndpointAssignment, underlay: Family) -> EndpointView:
     address, node_address = _address(item.address), _node_address(item.node_address, underlay)
     return EndpointView(
-        item.service_id, item.slot, address, item.task_id, item.node_id, node_address, item.serving, item.hostname
+        item.service_id,
+        item.slot,
+        address,
+        item.task_id,
+        item.node_id,
+        node_address,
+        item.serving,
+        item.hostname,
+        item.unready,
     )
 
 

@@ -9,7 +9,15 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.allocate.gateways import is_on_every_node
-from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving, kept_logs_assignments
+from swarm_manager.core.dispatch.assignments import (
+    as_sent,
+    default_hostname,
+    has_names,
+    is_kept,
+    is_serving,
+    kept_logs_assignments,
+    names_unready_tasks,
+)
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing
 from swarm_manager.core.floating.holders import floating_addresses
@@ -31,7 +39,7 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
             nodes.update(new.nodes)
         if isinstance(obj, Task):
             nodes |= _nodes_of_task(before, after)  # type: ignore[arg-type]  # both are tasks or None
-            networks |= _networks_of_task(before, after)  # type: ignore[arg-type]
+            networks |= _networks_of_task(new, before, after)  # type: ignore[arg-type]
         elif isinstance(obj, Node):
             networks |= _networks_of_node(old, new, before, after)  # type: ignore[arg-type]  # both are nodes or None
             if before and after and _about_node(old, event.id) != _about_node(new, event.id):
@@ -43,6 +51,8 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
             nodes |= _nodes_with_other_log_drain(old, new)
             if kept_logs_assignments(old) != kept_logs_assignments(new):
                 nodes.update(new.nodes)
+            if names_unready_tasks(old) != names_unready_tasks(new):
+                networks.update(new.networks)
             if floating_addresses(old) or floating_addresses(new):
                 nodes.update(new.nodes)
         elif isinstance(obj, Network):
@@ -111,7 +121,7 @@ def _nodes_of_task(before: Task | None, after: Task | None) -> set[str]:
     return {task.node_id for task in (before, after) if task is not None}
 
 
-def _networks_of_task(before: Task | None, after: Task | None) -> set[str]:
+def _networks_of_task(view: View, before: Task | None, after: Task | None) -> set[str]:
     """The networks in which other nodes see a difference."""
 
     def endpoint(task: Task | None) -> object:
@@ -120,8 +130,16 @@ def _networks_of_task(before: Task | None, after: Task | None) -> set[str]:
         return task.node_id, is_serving(task), [(a.network_id, a.address, a.unclaimed) for a in task.networks]
 
     if endpoint(before) == endpoint(after):
-        return set()
+        return _networks_with_other_names(view, before, after) if before and after else set()
     return {a.network_id for task in (before, after) if task is not None for a in task.networks}
+
+
+def _networks_with_other_names(view: View, before: Task, after: Task) -> set[str]:
+    """Return the task's networks if its names have changed. The ingress network, which all nodes share, has none."""
+    if (has_names(before), default_hostname(before)) == (has_names(after), default_hostname(after)):
+        return set()
+    networks = (view.networks.get(attachment.network_id) for attachment in after.networks)
+    return {network.id for network in networks if network and not network.spec.ingress}
 
 
 def _networks_with_new_encryption(old: View, new: View) -> set[str]:

@@ -36,6 +36,7 @@ from swarm_api.naming import (
 )
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
 from swarm_api.spec.validation_network import is_encrypted
@@ -43,7 +44,9 @@ from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
     TASK_STATE_REMOVE,
+    TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
 )
 
 from swarm_manager.core.access.registries import sources_of
@@ -268,6 +271,7 @@ def _inputs(view: View, network: Network) -> tuple[object, ...]:
         view.services_by_network.get(network.id),
         view.published,
         is_encrypted(view.cluster, network),
+        names_unready_tasks(view),
     )
 
 
@@ -306,7 +310,28 @@ def _gateway_key(network_id: str, node_id: str) -> str:
     return f"gateway/{network_id}/{node_id}"
 
 
+def names_unready_tasks(view: View) -> bool:
+    """Say whether all nodes can answer for tasks that do not serve, so that a container's two resolvers agree."""
+    return cluster_version(view.cluster) >= Release(0, 4)
+
+
+def has_names(task: Task) -> bool:
+    """Say whether a live task is found by its slot and host name: from just before its start until it has ended."""
+    if task.of_job or task.run.stopped or task.status.container.exited:
+        return False
+    return task.desired_state == TASK_STATE_RUNNING or task.status.state >= TASK_STATE_STARTING
+
+
+def default_hostname(task: Task) -> str:
+    """Return the host name that Docker gave a started container without one: the beginning of its id."""
+    if task.spec.container.hostname or task.status.state < TASK_STATE_STARTING:
+        return ""
+    short_id = _SHORT_ID.match(task.status.container.container_id)
+    return short_id[0] if short_id else ""
+
+
 def _endpoints(view: View, network: Network) -> Iterator[Assignment]:
+    names_unready = names_unready_tasks(view) and not network.spec.ingress
     for task in view.tasks_in_network(network.id).values():
         joined = next(attachment for attachment in task.networks if attachment.network_id == network.id)
         if is_assigned(task) and not view.node_is_gone(task.node_id) and not joined.unclaimed:
@@ -319,8 +344,10 @@ def _endpoints(view: View, network: Network) -> Iterator[Assignment]:
                 service_id=task.service_id,
                 serving=is_serving(task),
                 slot=task.slot,
-                hostname=_hostname_of(view, task) if is_serving(task) else "",
             )
+            item.unready = names_unready and not item.serving and has_names(task)
+            if item.serving or item.unready:
+                item.hostname = _hostname_of(view, task)
             yield Assignment(key=f"endpoint/{network.id}/{task.id}", endpoint=item)
 
 
@@ -331,8 +358,7 @@ def _hostname_of(view: View, task: Task) -> str:
     """
     wanted, node = task.spec.container.hostname, view.nodes[task.node_id]
     if not wanted:
-        own = _SHORT_ID.match(task.status.container.container_id)
-        return own[0] if own else ""
+        return default_hostname(task)
     try:
         values = values_of(task, task.node_id, node.description)
         hostname = machine_hostname(node)

@@ -242,3 +242,40 @@ def test_the_first_task_finds_itself_by_its_service_s_name(serving: bool, answer
     zones = zones_of(plan(network("red", 1), db, endpoint("red", "shop_db", 1, SHOP, serving=serving)))
     assert ask(zones, "db", SHOP) == [answer]
     assert ask(zones, "shop_db") == ["10.128.1.100"]
+
+
+@pytest.mark.parametrize(
+    ("name", "own_stack", "other_stack"),
+    [
+        ("1.db", [SHOP], []),
+        ("shop_db.1", [SHOP], []),
+        ("1.db.shop", [SHOP], []),
+        ("box1", [SHOP], Verdict.UNKNOWN),
+        ("2.db", ["10.128.1.12"], ["10.128.1.12"]),
+        ("box2", ["10.128.1.12"], Verdict.UNKNOWN),
+        ("3.db", [], []),
+        ("db", ["10.128.1.12"], ["10.128.1.12"]),
+        ("tasks.db", ["10.128.1.12"], ["10.128.1.12"]),
+        ("all.tasks.db", [SHOP, "10.128.1.12", "10.128.1.13"], ["10.128.1.12"]),
+        ("all.tasks.nobody", Verdict.UNKNOWN, Verdict.UNKNOWN),
+    ],
+)
+def test_only_their_own_stack_finds_unready_tasks(name: str, own_stack: object, other_stack: object) -> None:
+    first = endpoint("red", "shop_db", 1, SHOP, serving=False, hostname="box1")
+    successor = endpoint("red", "shop_db", 2, "10.128.1.13", serving=False, hostname="box2", task="next")
+    first.endpoint.unready = successor.endpoint.unready = True
+    made = zones_of(
+        plan(
+            network("red", 1),
+            service("red", "shop_db", "", stack="shop"),
+            first,
+            successor,
+            endpoint("red", "shop_db", 2, "10.128.1.12", hostname="box2"),
+            endpoint("red", "shop_db", 3, "10.128.1.14", serving=False),
+            service("red", "blog_web", stack="blog"),
+            endpoint("red", "blog_web", 1, BLOG),
+            task("blog_web1", ("red", BLOG)),
+        )
+    )
+    zones = Zones.from_json(json.loads(made.encode(1)))
+    assert (ask(zones, name, SHOP), ask(zones, name, BLOG)) == (own_stack, other_stack)

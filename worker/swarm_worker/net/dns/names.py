@@ -8,7 +8,7 @@ from swarm_api.naming import name_in_file
 
 from swarm_worker.net.dns.service_names import Service
 from swarm_worker.net.dns.zones import Client, NetworkZone, Zones, is_in
-from swarm_worker.net.plan import NetworkPlan, NetworkView, ServiceView, TaskView
+from swarm_worker.net.plan import EndpointView, NetworkPlan, NetworkView, ServiceView, TaskView
 
 _zones: WeakKeyDictionary[NetworkView, NetworkZone] = WeakKeyDictionary()  # a change seldom concerns all networks
 
@@ -32,7 +32,11 @@ def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
 
 
 def _zone(network: NetworkView) -> NetworkZone:
-    services = [_service(network, service) for service in network.services]
+    unready: dict[str, list[EndpointView]] = {}
+    for endpoint in network.endpoints:
+        if endpoint.unready:
+            unready.setdefault(endpoint.service_id, []).append(endpoint)
+    services = [_service(network, service, unready.get(service.service_id, ())) for service in network.services]
     names = {service.service_id: service.name.lower() for service in network.services}
     owners = {
         endpoint.address: f"{names[endpoint.service_id]}.{endpoint.slot or endpoint.node_id}"
@@ -58,23 +62,33 @@ def _zone(network: NetworkView) -> NetworkZone:
     )
 
 
-def _service(network: NetworkView, service: ServiceView) -> Service:
+def _service(network: NetworkView, service: ServiceView, unready: Sequence[EndpointView]) -> Service:
     name = service.name.lower()
     # Without a stack, a service belongs to the namespace of its name; only stacks shorten names.
     stack = service.stack.lower() or name.partition("_")[0] * ("_" in name)
     endpoints = network.serving_endpoints(service.service_id)
-    hosts: dict[str, list[str]] = {}
-    for endpoint in endpoints:
-        container = f"{name}.{endpoint.slot or endpoint.node_id}.{endpoint.task_id}"  # what Docker calls it
-        for host in {endpoint.hostname, container} - {""}:
-            hosts.setdefault(host.lower(), []).append(endpoint.address)
     return Service(
         name=name,
         stack=stack,
         local_name=name_in_file(stack, name) if service.stack else name,
         aliases=sorted({alias.lower() for alias in service.aliases}),
         virtual_ip=service.virtual_ip,
-        tasks={e.address: str(e.slot or e.node_id) for e in endpoints},
-        hosts=hosts,
+        tasks=_slots(endpoints),
+        hosts=_hosts(name, endpoints),
+        unready_tasks=_slots(unready),
+        unready_hosts=_hosts(name, unready),
         ports={f"_{port_name.lower()}._{protocol}": port for port_name, protocol, port in service.ports},
     )
+
+
+def _slots(endpoints: Sequence[EndpointView]) -> dict[str, str]:
+    return {endpoint.address: str(endpoint.slot or endpoint.node_id) for endpoint in endpoints}
+
+
+def _hosts(name: str, endpoints: Sequence[EndpointView]) -> dict[str, list[str]]:
+    hosts: dict[str, list[str]] = {}
+    for endpoint in endpoints:
+        container = f"{name}.{endpoint.slot or endpoint.node_id}.{endpoint.task_id}"  # what Docker calls it
+        for host in {endpoint.hostname, container} - {""}:
+            hosts.setdefault(host.lower(), []).append(endpoint.address)
+    return hosts

@@ -2,20 +2,25 @@
 
     web             the service's virtual IP; without one, its serving tasks
     tasks.web       its serving tasks
+    all.tasks.web   for its own stack, also those that start, are not ready or stop
     3.web, web.3    the task in slot 3; of a global service, the one on the node with this id
     2f3c8d0e9a71    the container with this host name, or with this name in Docker; only for its own stack
     _http._tcp.web  where the port named `http` is: a SRV record with the service's name, or one for each task
     web.shop        the service `web` of the stack `shop`, from every stack; also `tasks.web.shop`, `3.web.shop`
 
+Members of a cluster must find each other to become healthy.  So within a stack, a slot or host name that no serving
+task has means the unready ones.
+
 Several services may have the same name or alias.  `Scope` says which one counts, so that no service can take a name
 away from a stack that has it, or from the service whose full name it is.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
 _TASKS = "tasks"
+ALL_TASKS_PREFIX = "all.tasks."
 
 
 class Scope(IntEnum):
@@ -39,11 +44,17 @@ class Service:
     tasks: Mapping[str, str] = field(default_factory=dict)  # the serving ones: address -> slot, or id of the node
     hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)  # a container's names -> addresses; often one
     ports: Mapping[str, int] = field(default_factory=dict)  # `_http._tcp` -> port of the containers
+    unready_tasks: Mapping[str, str] = field(default_factory=dict)  # like `tasks`
+    unready_hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)  # like `hosts`
 
     @property
     def addresses(self) -> Sequence[str]:
         """Where its clients connect to."""
         return [self.virtual_ip] if self.virtual_ip else list(self.tasks)
+
+    def unready_for(self, stack: str) -> Mapping[str, str]:
+        """Return the unready tasks that a client of this stack finds."""
+        return self.unready_tasks if stack == self.stack else {}
 
 
 class ServiceNames:
@@ -61,10 +72,8 @@ class ServiceNames:
                 if service.stack or alias not in self._by_full_name:
                     aliased.setdefault((service.stack, alias), []).append(service)
         self._in_stack = aliased | named
-        self._hosts: dict[tuple[str, str], Sequence[str]] = {}
-        for service in services:
-            for host, addresses in service.hosts.items():
-                self._hosts[service.stack, host] = [*self._hosts.get((service.stack, host), ()), *addresses]
+        unready_hosts = _hosts_by_stack((service.stack, service.unready_hosts) for service in services)
+        self._hosts = unready_hosts | _hosts_by_stack((service.stack, service.hosts) for service in services)
         self._stacks_with: dict[str, list[str]] = {}
         for stack, name in self._in_stack:
             self._stacks_with.setdefault(name, []).append(stack)
@@ -92,8 +101,10 @@ class ServiceNames:
         before_last, _, last = name.rpartition(".")
         if first == _TASKS and (services := self._services(after_first, stack, scope)):
             return _merged([list(service.tasks) for service in services])
+        if services := self._services(name.removeprefix(ALL_TASKS_PREFIX), stack, scope):
+            return _merged([[*service.tasks, *service.unready_for(stack)] for service in services])
         for key, service_name in ((first, after_first), (last, before_last)):
-            tasks = [_task(service, key) for service in self._services(service_name, stack, scope)]
+            tasks = [_task(service, key, stack) for service in self._services(service_name, stack, scope)]
             if any(found is not None for found in tasks):
                 return _merged([found for found in tasks if found])
         return self._hosts.get((stack, name)) if scope is Scope.OWN_STACK else None
@@ -125,9 +136,18 @@ class ServiceNames:
         return self._in_stack[stacks[0], name] if len(stacks) == 1 and "." not in name else ()
 
 
-def _task(service: Service, key: str) -> Sequence[str] | None:
-    """The addresses in one slot, or on one node: none while no task serves there. None when the key names no task."""
+def _hosts_by_stack(hosts: Iterable[tuple[str, Mapping[str, Sequence[str]]]]) -> dict[tuple[str, str], list[str]]:
+    found: dict[tuple[str, str], list[str]] = {}
+    for stack, of_service in hosts:
+        for host, addresses in of_service.items():
+            found.setdefault((stack, host), []).extend(addresses)
+    return found
+
+
+def _task(service: Service, key: str, stack: str) -> Sequence[str] | None:
+    """The addresses in one slot, or on one node, for a client of this stack. None when the key names no task."""
     found = [address for address, task in service.tasks.items() if task == key]
+    found = found or [address for address, task in service.unready_for(stack).items() if task == key]
     return found if found or key.isdecimal() else None
 
 

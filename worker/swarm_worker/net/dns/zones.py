@@ -20,7 +20,7 @@ from typing import Any
 
 from swarm_api.dual_stack import DualStack
 
-from swarm_worker.net.dns.service_names import Scope, Service, ServiceNames
+from swarm_worker.net.dns.service_names import ALL_TASKS_PREFIX, Scope, Service, ServiceNames
 
 _REVERSE_SUFFIX = ".in-addr.arpa"
 _IPV6_REVERSE = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
@@ -178,7 +178,7 @@ class Zones:
         if name.endswith(_REVERSE_SUFFIX):
             is_ours = is_in(_address_in(name), self._subnets.values())
         else:
-            is_ours = "." not in name.removeprefix("tasks.")  # single labels, also after `tasks.`
+            is_ours = "." not in name.removeprefix(ALL_TASKS_PREFIX).removeprefix("tasks.")  # single labels
         name_servers = client.name_servers if client else None
         joined = client.networks if client else networks
         has_no_way_out = all(key in self.networks and self.networks[key].internal for key in joined)
