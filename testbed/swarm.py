@@ -160,7 +160,8 @@ class Swarm:
 
     def _start_at_boot(self, host: Host) -> None:
         host.forget_boot_commands()
-        host.at_boot(DAEMON)
+        if not isinstance(host, Machine):  # there, systemd does it
+            host.at_boot(DAEMON)
 
     def _start_known_daemon(self, host: Host) -> None:
         runs = any(process.name == DAEMON[0] for process in host.processes())

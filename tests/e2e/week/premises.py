@@ -39,14 +39,12 @@ class Premises:
         self.folder = folder
         self.target = folder / "target"
         self.passphrase = folder / "passphrase"
-        *self.hosts, self.outside = testbed.renew(nodes + 1, _IMAGES)
+        *self.hosts, self.outside = self._new_hosts(nodes, _IMAGES)
         self._name_stand_ins(self.hosts)
         self.swarm = Swarm(self.hosts, managers)
         self.swarm.form()
         self.swarm.cli("cluster", "update", "--node-down-after", "15s")  # a busy machine is no lost one
-        self.target.mkdir()
-        self.passphrase.write_text("a week in the shop")
-        self.swarm.cli("backup-target", "add", "shared", self.target, "--passphrase-file", self.passphrase)
+        self._add_backup_target()
 
     def replace(self, lost: Host) -> None:
         """Have a blank machine join in the place of a destroyed one."""
@@ -81,6 +79,18 @@ class Premises:
         self.swarm.wait(lambda: bool(self.ready(service)), f"a container of {service}", DEADLINE_S)
         [container] = self.ready(service)
         return container
+
+    def share(self, folder: Path) -> None:
+        """Let the nodes see a folder of ours as it is now. Plain hosts always do."""
+
+    def _new_hosts(self, nodes: int, images: Sequence[str]) -> list[Host]:
+        """Boot the hosts of the nodes, and then the one outside."""
+        return self.testbed.renew(nodes + 1, images)
+
+    def _add_backup_target(self) -> None:
+        self.target.mkdir()
+        self.passphrase.write_text("a week in the shop")
+        self.swarm.cli("backup-target", "add", "shared", self.target, "--passphrase-file", self.passphrase)
 
     def _name_stand_ins(self, hosts: Sequence[Host]) -> None:
         load_example_base(hosts, self.folder, ["shop:local"])

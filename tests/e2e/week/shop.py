@@ -106,6 +106,7 @@ class Shop:
             self._append("app/schema.sql", "alter table ordres add column price integer;\n")
         if setup.release.endswith(CRASHING):
             self._edit("app/shop.py", "server.serve_forever()", "sys.exit('This release does not start.')")
+        self.premises.share(self.folder)
 
     def _edit(self, name: str, old: str, new: str) -> None:
         text = (self.folder / name).read_text()
