@@ -30,6 +30,7 @@ NEW_FEATURES: dict[str, str] = {
     "Route.bare_prefix": "A prefix without a slash after it",
     "Kind.KIND_DISCORD": "A channel for Discord",
     "Kind.KIND_TEAMS": "A channel for Teams",
+    "ServiceSpec.recreations": "Recreating a lost volume",
     "LogRead.grep": "Searching logs",
     "SetLogDrainRequest": "A log drain",
     "GetLogDrainRequest": "A log drain",

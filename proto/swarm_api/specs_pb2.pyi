@@ -1063,6 +1063,7 @@ class ServiceSpec(_message.Message):
     ROUTES_FIELD_NUMBER: _builtins.int
     EXPOSED_PORT_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
+    RECREATIONS_FIELD_NUMBER: _builtins.int
     rebalance: _builtins.bool
     """allow a rebalance to move its tasks"""
     exposed_port: _builtins.int
@@ -1095,6 +1096,10 @@ class ServiceSpec(_message.Message):
     def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___MountBackup]:
         """a change replaces no task"""
 
+    @_builtins.property
+    def recreations(self) -> _containers.RepeatedCompositeFieldContainer[Global___MountRecreation]:
+        """a change replaces no task"""
+
     def __init__(
         self,
         *,
@@ -1112,10 +1117,11 @@ class ServiceSpec(_message.Message):
         routes: _abc.Iterable[_routing_pb2.Route] | None = ...,
         exposed_port: _builtins.int = ...,
         backups: _abc.Iterable[Global___MountBackup] | None = ...,
+        recreations: _abc.Iterable[Global___MountRecreation] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "recreations", b"recreations", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_mode: _TypeAlias = _typing.Literal["replicated", "global", "replicated_job", "global_job"]  # noqa: Y015
     _WhichOneofArgType_mode: _TypeAlias = _typing.Literal["mode", b"mode"]  # noqa: Y015
@@ -1278,6 +1284,34 @@ class BackupPolicy(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
+
+@_typing.final
+class MountRecreation(_message.Message):
+    """A volume whose data a replica can get again from the others. If its node is lost, it starts empty on another one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """the mount's target"""
+    @_builtins.property
+    def after(self) -> _duration_pb2.Duration:
+        """how long the node must have been down"""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        after: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MountRecreation: _TypeAlias = MountRecreation  # noqa: Y015
 
 @_typing.final
 class BackupRetention(_message.Message):

@@ -42,6 +42,8 @@ def warn_of_own_keys(project: Project, warnings: Warnings) -> None:
         for name, volume in project.section("volumes").items():
             if volume.get("x-backup") and name not in mounted:
                 warnings.add(("volumes", name, "x-backup"), "makes no backup, because no service mounts the volume.")
+            if volume.get("x-recreate-after") and name not in mounted:
+                warnings.add(("volumes", name, "x-recreate-after"), "has no effect: no service mounts the volume.")
 
 
 def warn_of_slips(data: Mapping[str, Any], start: Position, warnings: Warnings, source: str = "") -> None:

@@ -30,6 +30,7 @@ HOMES = {
     "x-on-disconnect": _DEPLOY,
     "x-project-folder": Home("on a mount, next to its 'target'", ("services.*.volumes.*",)),
     "x-rebalance": _DEPLOY,
+    "x-recreate-after": Home("on a volume under the top-level 'volumes'", ("volumes.*",)),
     "x-routes": Home("on a service, next to its 'image'", ("services.*",)),
     "x-schedule": _DEPLOY,
     "x-session-affinity": _DEPLOY,

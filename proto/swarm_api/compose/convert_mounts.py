@@ -8,6 +8,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
+from swarm_api.compose._convert_recreation import add_recreation
 from swarm_api.compose.convert_backups import add_backup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
@@ -72,6 +73,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         if mount.target:
             container.mounts.append(mount)
         section.warnings.attempt(partial(add_backup, spec, project, short, volume, section.warnings))
+        add_recreation(spec, project, volume, mount, section.warnings)
     container.mounts.extend(scratch)
 
 

@@ -31,6 +31,7 @@ from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL,
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
+from swarm_api.spec._recreation import recreation_problems
 from swarm_api.spec.backups import default_backup_problems, service_backup_problems
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
@@ -120,6 +121,7 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     yield from engine_network_problems(spec)
     yield from _ports(spec)
     yield from service_backup_problems(spec)
+    yield from recreation_problems(spec)
     yield from routes_problems(spec.routes)
     if spec.exposed_port > 65535:
         yield f"The service exposes the port {spec.exposed_port}; ports are from 1 to 65535."

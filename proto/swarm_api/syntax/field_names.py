@@ -80,6 +80,7 @@ _KEYS = {
     "exposed_port": "expose",
     "global.stopped": "stopped",
     "rebalance": "deploy.x-rebalance",
+    "recreations": "x-recreate-after",
     "replicated.stopped_replicas": "stopped replicas",
     "routes": "x-routes",
     "schedule.suspended": "stopped",
