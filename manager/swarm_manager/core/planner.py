@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
@@ -31,10 +31,11 @@ from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
+from swarm_manager.core.orchestrate.recreation import recreate_lost_replicas
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
 from swarm_manager.core.orchestrate.start_order import StartOrder
-from swarm_manager.core.orchestrate.stop_order import hold_dependencies, may_be_held
+from swarm_manager.core.orchestrate.stop_order import hold_dependencies, is_ending, may_be_held
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -131,7 +132,9 @@ def plan(
     for service_id in sorted(active):
         orchestrate(txn, service_id)
     rebalance(txn, active)
-    assigned = place(txn, _ready_to_place(txn, _waiting(txn, scope)))
+    assigned = _place(txn, _waiting(txn, scope))
+    for service in _recreating(txn, scope.services):
+        assigned += recreate_lost_replicas(txn, service, _place)
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
     _allocate_gateways(txn, scope, assigned)
@@ -184,7 +187,18 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
         scope.services |= {s.id for s in view.services.values() if covers(s.id) and may_be_held(view, s)}
     elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
         scope.retry_waiting = any(service.spec.task.placement.affinities for service in view.services.values())
+    if scope.retry_waiting:
+        scope.services.update(service.id for service in _recreating(view, view.services))
     return scope
+
+
+def _recreating(view: View, service_ids: Iterable[str]) -> list[Service]:
+    """Return those of the services that may have a lost replica to start empty."""
+    if not (view.unassigned and view.volumes):
+        return []
+    services = filter(None, map(view.services.get, service_ids))
+    asking = (service for service in services if service.spec.recreations and not is_ending(service))
+    return sorted(asking, key=lambda service: service.id)
 
 
 def _dependents(view: View, service_id: str) -> frozenset[str]:
@@ -216,6 +230,10 @@ def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
     ]
     waiting.sort()
     return [task for *_, task in waiting]
+
+
+def _place(txn: PlanningTransaction, waiting: Iterable[Task]) -> list[Task]:
+    return place(txn, _ready_to_place(txn, waiting))
 
 
 def _ready_to_place(txn: PlanningTransaction, waiting: Iterable[Task]) -> Iterator[Task]:

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
-from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose._convert_recreation import add_recreation
+from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.convert_backups import add_backup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names

@@ -30,8 +30,8 @@ from swarm_api.images.image_names import is_registry
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
-from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec._recreation import recreation_problems
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec.backups import default_backup_problems, service_backup_problems
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul

@@ -17,11 +17,12 @@ from swarm_manager.core.backups.restore_places import (
 )
 from swarm_manager.core.backups.restores import begin, end, lacks_dump
 from swarm_manager.core.backups.timing import next_time_s
+from swarm_manager.core.orchestrate.lost_copies import missed_since_ns
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import Zones, ns
+from swarm_manager.core.state.times import Zones
 
 _RETRY_S = 300
 
@@ -55,8 +56,7 @@ def _is_due(view: View, covered: Covered, now_s: int, now_ns: int) -> bool:
     targets = [target_of(view, covered.policy), *(view.backup_targets.get(old.target_id) for old in series.records)]
     if any(target and target.is_unread for target in targets):  # it may have newer backups
         return False
-    missed_since_ns = max(ns(node.status.since), ns(node.status.expected_by))
-    return now_ns >= missed_since_ns + covered.policy.restore_after.ToNanoseconds()
+    return now_ns >= missed_since_ns(node) + covered.policy.restore_after.ToNanoseconds()
 
 
 def _begun(view: View, group: Sequence[Covered], asked: BackupRestore) -> Iterator[BackupSeries]:

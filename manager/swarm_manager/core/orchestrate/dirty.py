@@ -143,6 +143,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
         is_job(service.spec)  # a job counts its tasks
         or service.update_status.state not in _NO_UPDATE
         or (service.spec.depends_on and view.unassigned)  # it ends the wait of its fellows
+        or (service.spec.recreations and view.unassigned)  # a lost replica waits until the others are ready
         or service.id in view.dependents
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)

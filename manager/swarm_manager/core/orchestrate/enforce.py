@@ -48,6 +48,7 @@ class NodeRules:
         self._image_platforms = image_platforms(service, service.spec.task)
         self._is_on_every_node = is_on_every_node(service.spec)
         self._is_replicated = service.spec.HasField("replicated")
+        self._recreates = bool(service.spec.recreations)
         self._is_stopped = getattr(service.spec, "global").stopped
         self._keeps_disconnected = service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP
 
@@ -90,6 +91,8 @@ class NodeRules:
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
+        if self._recreates and has_lost_volume(view, task, node):  # a leader died in the middle of its plan
+            return Stay.MUST_STOP
         if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
             return Stay.MUST_STOP
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep_task(node, task):

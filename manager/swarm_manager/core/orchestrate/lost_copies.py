@@ -11,7 +11,7 @@ Theory of operation
 from collections.abc import Collection
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -19,6 +19,12 @@ from swarm_manager.core.orchestrate.volume_removal import drop_copy, holders
 from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, copy_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def missed_since_ns(node: Node) -> int:
+    """Return since when a down node counts as lost. One that is away on purpose does so when it is overdue."""
+    return max(ns(node.status.since), ns(node.status.expected_by))
 
 
 def is_out_of_reach(view: View, copy: Copy) -> bool:

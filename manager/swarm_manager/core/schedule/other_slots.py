@@ -1,4 +1,4 @@
-"""Keeps a slot off the data of its service's other slots.
+"""Keeps a slot off the data of its service's other slots, and off those that were given up.
 
 A node has one volume of each name, so replicas on one node share it for good.  A file asks for that only by leaving no
 other node, as in a cluster of one.  A strategy or a preference does not, nor does the loss of a copy.
@@ -6,12 +6,13 @@ other node, as in a cluster of one.  A strategy or a preference does not, nor do
 
 from collections.abc import Iterable, Sequence
 
-from swarm_api.objects_pb2 import Task
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.written_data import is_local
 
 from swarm_manager.core.schedule.filters import Filter, admits
 from swarm_manager.core.schedule.nodes import NodeInfo
-from swarm_manager.core.schedule.volumes import needed_copies, records_of, user_of
+from swarm_manager.core.schedule.volumes import local_volumes, needed_copies, records_of, user_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -41,3 +42,19 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
     avoided = taken if has_choice else forbidden
     words = "the data of another replica (add a node, or scale down and remove the copy that becomes unused)"
     return [Filter(lambda info: info.id not in avoided, f"has {words}", f"have {words}", is_static=True)]
+
+
+def avoid_given_up_copies(view: View, task: Task) -> list[Filter]:
+    """Return filters against nodes with a given-up copy, where a replica that replaces itself would wait for a user."""
+    service = view.services.get(task.service_id)
+    if service is None or not service.spec.recreations:
+        return []
+    volumes = (view.named(VOLUME, name) for name in local_volumes(task, Node()))
+    return [_without_given_up_copy(volume) for volume in volumes if volume and volume.given_up_node_ids]
+
+
+def _without_given_up_copy(volume: Volume) -> Filter:
+    node_ids = set(volume.given_up_node_ids) - {copy.node_id for copy in volume.data}
+    name = name_of(volume)
+    words = f"a given-up copy of {name} (delete it with 'swarm-cli volume rm --node NODE {name}')"
+    return Filter(lambda info: info.id not in node_ids, f"has {words}", f"have {words}", is_static=True)

@@ -24,7 +24,7 @@ from swarm_manager.core.schedule.folders import folders_to_make, tied_folders
 from swarm_manager.core.schedule.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
-from swarm_manager.core.schedule.other_slots import avoid_other_slots
+from swarm_manager.core.schedule.other_slots import avoid_given_up_copies, avoid_other_slots
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
@@ -108,6 +108,7 @@ class _Placer:
             else:
                 self._report([task], explain([info] if info is not None else [], filters))
         if free:
+            filters += avoid_given_up_copies(self._txn, first)
             filters += avoid_faults(self._txn, first, self._all(), filters)
             filters += avoid_other_slots(self._txn, first, self._all(), filters)
             cluster = self._txn.cluster

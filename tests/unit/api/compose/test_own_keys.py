@@ -57,7 +57,11 @@ def said(converted):
 
 def test_these_are_all_of_our_keys():
     source = "".join(path.read_text() for path in Path(compose.__file__).parent.glob("*.py"))
-    assert set(re.findall(r'"(x-[a-z-]+)"', source)) - {"x-job-triggers", "x-step-of", "x-route"} == set(KEYS)
+    of_volumes = {"x-recreate-after"}
+    assert set(re.findall(r'"(x-[a-z-]+)"', source)) - {"x-job-triggers", "x-step-of", "x-route"} == {
+        *KEYS,
+        *of_volumes,
+    }
 
 
 @pytest.mark.parametrize("key", KEYS)
