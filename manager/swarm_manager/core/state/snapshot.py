@@ -45,6 +45,7 @@ from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, TASK_S
 from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.core.state.bounded_log import BoundedLog
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeFacts, NodeLoad
+from swarm_manager.core.state.objects import is_serving
 
 Tasks = Map[str, Task]
 _NO_TASKS: Tasks = Map()
@@ -158,6 +159,10 @@ class View:
         node = self.nodes.get(task.node_id)
         away = (NODE_STATE_DOWN, NODE_STATE_DISCONNECTED)
         return node is not None and node.status.state not in away
+
+    def is_ready(self, task: Task) -> bool:
+        """Whether the task is known to do its work: it runs, is meant to, is not paused, and passes its check."""
+        return self.is_known_to_run(task) and is_serving(task)
 
     def name_of_node(self, node_id: str) -> str:
         """The node's name; its id if the node was removed."""
