@@ -45,6 +45,7 @@ from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.control.preparation import Step
+from swarm_manager.control.reboots import RebootRpcs
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
@@ -305,6 +306,7 @@ class Manager:
             "Backups": BackupsRpcs(self._store),
             "BackupRestores": BackupRestoresRpcs(self._store),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
+            "Reboots": RebootRpcs(self._store, self._store),
             "StandaloneContainers": StandaloneRpcs(
                 self._store,
                 [*steps, MovePartner(self._store, self._tunnels)],

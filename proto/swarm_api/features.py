@@ -31,6 +31,8 @@ NEW_FEATURES: dict[str, str] = {
     "Kind.KIND_DISCORD": "A channel for Discord",
     "Kind.KIND_TEAMS": "A channel for Teams",
     "ServiceSpec.recreations": "Recreating a lost volume",
+    "StartRebootRequest": "A rolling reboot",
+    "AdvanceRebootRequest": "A rolling reboot",
     "LogRead.grep": "Searching logs",
     "SetLogDrainRequest": "A log drain",
     "GetLogDrainRequest": "A log drain",

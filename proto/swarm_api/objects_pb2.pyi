@@ -545,6 +545,7 @@ class Node(_message.Message):
     WAS_MANAGER_FIELD_NUMBER: _builtins.int
     REPLACEABLE_UNTIL_FIELD_NUMBER: _builtins.int
     FORMER_SPEC_FIELD_NUMBER: _builtins.int
+    REBOOT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     """the role in its current certificate"""
@@ -586,6 +587,10 @@ class Node(_message.Message):
     def former_spec(self) -> _specs_pb2.NodeSpec:
         """What it had before such a machine took its name."""
 
+    @_builtins.property
+    def reboot(self) -> Global___NodeReboot:
+        """set until a rolling reboot has finished with it"""
+
     def __init__(
         self,
         *,
@@ -604,14 +609,119 @@ class Node(_message.Message):
         was_manager: _builtins.bool = ...,
         replaceable_until: _timestamp_pb2.Timestamp | None = ...,
         former_spec: _specs_pb2.NodeSpec | None = ...,
+        reboot: Global___NodeReboot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "manager_status", b"manager_status", "meta", b"meta", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
+
+@_typing.final
+class NodeReboot(_message.Message):
+    """How far a rolling reboot is with a node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Stage:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _StageEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[NodeReboot._Stage.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        STAGE_NONE: NodeReboot._Stage.ValueType  # 0
+        STAGE_DUE: NodeReboot._Stage.ValueType  # 1
+        """it waits for its turn"""
+        STAGE_MOVING: NodeReboot._Stage.ValueType  # 2
+        """it is paused, and its stateless tasks leave"""
+        STAGE_WITHDRAWN: NodeReboot._Stage.ValueType  # 3
+        """it is in maintenance, and its health URL fails"""
+        STAGE_BOOTING: NodeReboot._Stage.ValueType  # 4
+        """the same, and its machine may reboot"""
+        STAGE_RESTORED: NodeReboot._Stage.ValueType  # 5
+        """it has its earlier availability"""
+
+    class Stage(_Stage, metaclass=_StageEnumTypeWrapper): ...
+    STAGE_NONE: NodeReboot.Stage.ValueType  # 0
+    STAGE_DUE: NodeReboot.Stage.ValueType  # 1
+    """it waits for its turn"""
+    STAGE_MOVING: NodeReboot.Stage.ValueType  # 2
+    """it is paused, and its stateless tasks leave"""
+    STAGE_WITHDRAWN: NodeReboot.Stage.ValueType  # 3
+    """it is in maintenance, and its health URL fails"""
+    STAGE_BOOTING: NodeReboot.Stage.ValueType  # 4
+    """the same, and its machine may reboot"""
+    STAGE_RESTORED: NodeReboot.Stage.ValueType  # 5
+    """it has its earlier availability"""
+
+    @_typing.final
+    class ReadySlotsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    STAGE_FIELD_NUMBER: _builtins.int
+    RUN_ID_FIELD_NUMBER: _builtins.int
+    AVAILABILITY_FIELD_NUMBER: _builtins.int
+    READY_SLOTS_FIELD_NUMBER: _builtins.int
+    MOVING_TASK_IDS_FIELD_NUMBER: _builtins.int
+    MOVED_SERVICE_IDS_FIELD_NUMBER: _builtins.int
+    BOOT_ID_FIELD_NUMBER: _builtins.int
+    BOOTING_SINCE_FIELD_NUMBER: _builtins.int
+    stage: Global___NodeReboot.Stage.ValueType
+    run_id: _builtins.str
+    """of the only run that may advance it"""
+    availability: _types_pb2.NodeAvailability.ValueType
+    """before its turn"""
+    boot_id: _builtins.str
+    """when STAGE_BOOTING began"""
+    @_builtins.property
+    def ready_slots(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """before its turn, in the whole cluster, by the id of each service that it ran"""
+
+    @_builtins.property
+    def moving_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """only in STAGE_MOVING"""
+
+    @_builtins.property
+    def moved_service_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def booting_since(self) -> _timestamp_pb2.Timestamp: ...
+    def __init__(
+        self,
+        *,
+        stage: Global___NodeReboot.Stage.ValueType = ...,
+        run_id: _builtins.str = ...,
+        availability: _types_pb2.NodeAvailability.ValueType = ...,
+        ready_slots: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        moving_task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        moved_service_ids: _abc.Iterable[_builtins.str] | None = ...,
+        boot_id: _builtins.str = ...,
+        booting_since: _timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["booting_since", b"booting_since"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "boot_id", b"boot_id", "booting_since", b"booting_since", "moved_service_ids", b"moved_service_ids", "moving_task_ids", b"moving_task_ids", "ready_slots", b"ready_slots", "run_id", b"run_id", "stage", b"stage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeReboot: _TypeAlias = NodeReboot  # noqa: Y015
 
 @_typing.final
 class NetworkAttachment(_message.Message):

@@ -81,6 +81,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
     from swarm_api.client._log_drain import LogDrain
+    from swarm_api.client._reboots import Reboots
     from swarm_api.client.alerts import Alerts
     from swarm_api.client.backup_targets import BackupTargets
     from swarm_api.client.backups import Backups
@@ -175,6 +176,13 @@ class Client:
         from swarm_api.client._log_drain import LogDrain
 
         return LogDrain(self.connection)
+
+    @cached_property
+    def reboots(self) -> "Reboots":
+        """Requests for a rolling reboot."""
+        from swarm_api.client._reboots import Reboots
+
+        return Reboots(self.connection)
 
     @cached_property
     def floating_addresses(self) -> "FloatingAddresses":

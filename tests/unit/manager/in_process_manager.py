@@ -25,6 +25,7 @@ from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.reboots import RebootRpcs
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
@@ -152,6 +153,7 @@ def handlers_of(
         "Backups": BackupsRpcs(store),
         "BackupRestores": BackupRestoresRpcs(store),
         "FloatingAddresses": FloatingAddressRpcs(store),
+        "Reboots": RebootRpcs(store, _Members()),
         "StandaloneContainers": StandaloneRpcs(store),
         "Certificates": CertificateRpcs(store),
         "Oidc": OidcRpcs(store),

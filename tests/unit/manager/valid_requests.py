@@ -43,6 +43,7 @@ from swarm_api.floating_addresses_pb2 import AddFloatingAddressRequest
 from swarm_api.log_drain_pb2 import SetLogDrainRequest
 from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
+from swarm_api.reboots_pb2 import AdvanceRebootRequest, StartRebootRequest
 from swarm_api.routes_pb2 import ListRoutesRequest
 from swarm_api.security import identity
 from swarm_api.standalone_pb2 import CreateContainerRequest
@@ -165,6 +166,8 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
             )
         ],
         "PreviewNodeChanges": [PreviewNodeChangesRequest(removals=["w1"])],
+        "StartReboot": [StartRebootRequest(nodes=["w1"], run_id="run")],
+        "AdvanceReboot": [AdvanceRebootRequest(id="w1", run_id="run")],
         "CreateContainer": [CreateContainerRequest(spec={"task": {"container": {"image": "busybox:1"}}})],
         "AddFloatingAddress": [AddFloatingAddressRequest(spec={"address": "192.0.2.10", "interface": "eth0"})],
         "SilenceAlerts": [SilenceAlertsRequest(pattern="w*", duration_s=60)],

@@ -28,7 +28,7 @@ _CHECK_INTERVAL_S = 2.0
 _DRAIN_INTERVAL_S = 0.2  # while a task that has to stop has requests
 _MIN_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.1, 10.0
 _BEFORE_RELOAD_TIMEOUT_S = 5.0
-_KINDS = frozenset({"proxy", "route", "certificate", "network", "endpoint"})
+_KINDS = frozenset({"proxy", "withdrawn", "route", "certificate", "network", "endpoint"})
 
 log = structlog.get_logger(__name__)
 

@@ -19,7 +19,7 @@ from swarm_manager.core.dispatch.assignments import (
     names_unready_tasks,
 )
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
-from swarm_manager.core.dispatch.routes import nodes_with_other_routing
+from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
 from swarm_manager.core.floating.holders import floating_addresses
 from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
@@ -93,6 +93,7 @@ def _about_node(view: View, node_id: str) -> object:
     """Return what a node's own assignments take from its record."""
     return (
         is_routing(view, node_id),
+        withdrawal_assignments(view, node_id),
         machine_hostname(view.nodes.get(node_id, Node())),
         log_drain_assignments(view, node_id),
     )

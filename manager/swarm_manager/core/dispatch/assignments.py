@@ -56,7 +56,7 @@ from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
 from swarm_manager.core.dispatch.floating import floating_assignments
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
-from swarm_manager.core.dispatch.routes import routing_parts
+from swarm_manager.core.dispatch.routes import routing_parts, withdrawal_assignments
 from swarm_manager.core.port_ledger import vxlan_port
 from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
@@ -116,6 +116,7 @@ class Assignments:
         items += _files(view, tasks)
         items += floating_assignments(view, node_id)
         items += log_drain_assignments(view, node_id)
+        items += withdrawal_assignments(view, node_id)
         items += kept_logs_assignments(view)
         items += _registries(view, tasks)
         network_ids = {attachment.network_id for task in tasks for attachment in task.networks} | self._on_every_node

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment
+from swarm_api.objects_pb2 import NodeReboot
 from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteAssignment
 from swarm_api.spec.networks import HOST_NETWORK
 
@@ -82,6 +83,13 @@ def routing_parts(view: View, earlier: Mapping[str, Part]) -> dict[str, Part]:
             part = Part({item.key: piece_of(item) for item in source.items(view)}, inputs)
         parts[name] = part
     return parts
+
+
+def withdrawal_assignments(view: View, node_id: str) -> list[Assignment]:
+    """Return the item that makes a node's health URL fail, if the node is about to reboot."""
+    node = view.nodes.get(node_id)
+    is_withdrawn = node is not None and node.reboot.stage in (NodeReboot.STAGE_WITHDRAWN, NodeReboot.STAGE_BOOTING)
+    return [Assignment(key="withdrawn", withdrawn=True)] if is_withdrawn else []
 
 
 def nodes_with_other_routing(old: View, new: View) -> set[str]:

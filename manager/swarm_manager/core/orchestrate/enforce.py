@@ -97,6 +97,8 @@ class NodeRules:
             return Stay.MUST_STOP
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep_task(node, task):
             return Stay.MUST_LEAVE
+        if node.HasField("reboot") and task.id in node.reboot.moving_task_ids:
+            return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):
             return Stay.MUST_LEAVE
         return Stay.MAY_STAY

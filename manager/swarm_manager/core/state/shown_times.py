@@ -21,6 +21,7 @@ CLUSTER_TIMES = frozenset(
         "Meta.updated_at",
         "Network.unused_since",
         "Node.replaceable_until",
+        "NodeReboot.booting_since",
         "NodeStatus.expected_by",
         "NodeStatus.since",
         "Problem.since",

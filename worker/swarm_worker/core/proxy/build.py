@@ -54,7 +54,7 @@ def make_plan(assignments: Iterable[Assignment], machine: Machine, rejected: Col
         draft.add_route(item.route, endpoints, serving[item.route.auth_service_id])
     for item in sorted(by_kind["certificate"], key=lambda item: item.key):
         draft.add_certificate(item.certificate)
-    return draft.finish()
+    return draft.finish(is_withdrawn=bool(by_kind["withdrawn"]))
 
 
 def blamed_keys(plan: Plan, output: str) -> frozenset[str]:
@@ -126,8 +126,8 @@ class _Draft:
         except UnusableError as error:
             self._problems[key] = f"the certificate for {_first_host(certificate.hosts)} is not used: {error}"
 
-    def finish(self) -> Plan:
-        texts = self._shared_files()
+    def finish(self, *, is_withdrawn: bool) -> Plan:
+        texts = self._shared_files(is_withdrawn=is_withdrawn)
         structure = "\0".join([*texts.values(), *(backend.text for backend in self._backends.values())])
         texts[CONFIG_FILE] += "".join(map(self._backend_with_servers, self._backends))
         texts[CERTIFICATE_LIST] = "".join(f"{file} {' '.join(hosts)}\n" for file, hosts in self._hosts.items())
@@ -153,12 +153,12 @@ class _Draft:
         if key in self._rejected:
             raise UnusableError("HAProxy refuses it")
 
-    def _shared_files(self) -> dict[str, str]:
+    def _shared_files(self, *, is_withdrawn: bool) -> dict[str, str]:
         passing = (name for name, backend in self._backends.items() if not backend.has_own_answers)
         maps = map_files(self._routes) | hold_files(self._routes) | upload_files(passing)
         routes = [assigned.route for assigned in self._routes]
         maps |= challenge_files(self._proxy, routes)
-        config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps))
+        config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps), is_withdrawn=is_withdrawn)
         if lists := {backend.users for backend in self._backends.values() if backend.users}:
             config += checker_sections(lists, self._machine, checker_thread(self._machine))
         actions = script(self._machine) + matching_script(self._routes)

@@ -42,7 +42,14 @@ def checker_thread(machine: Machine) -> int:
     return min(machine.cores, _MAX_THREADS) + 1
 
 
-def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Sequence[Route], matching: Iterable[str]) -> str:
+def shared_sections(
+    proxy: ProxyAssignment,
+    machine: Machine,
+    routes: Sequence[Route],
+    matching: Iterable[str],
+    *,
+    is_withdrawn: bool = False,
+) -> str:
     """Write all that comes before the routes' backends."""
     config = proxy.config
     has_passwords = any(route.HasField("basic_auth") for route in routes)
@@ -56,7 +63,8 @@ def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Sequence[R
     ]
     routing = [*REQUEST_RULES, *matching]
     listeners = list(_listeners(config, machine))
-    public = [*listeners, *settings, *connection_rules(config), *_own_answers(proxy), *client_rules(config), *routing]
+    answers = _own_answers(proxy, is_withdrawn=is_withdrawn)
+    public = [*listeners, *settings, *connection_rules(config), *answers, *client_rules(config), *routing]
     public += [*upload_rules(machine), *hold_rules(), USE_UPLOAD_BACKEND, *dispatch_rules()]
     private = [f"bind {handover_socket(machine)} mode 600 {_threads(machine)}", *settings, *takeover_rules(), *routing]
     private += [*hold_rules(), *dispatch_rules()]
@@ -137,10 +145,13 @@ def _listeners(config: RoutingConfig, machine: Machine) -> Iterator[str]:
             yield f"""http-response set-header alt-svc 'h3=":{port}"; ma=3600' if {{ ssl_fc }}"""
 
 
-def _own_answers(proxy: ProxyAssignment) -> Iterator[str]:
+def _own_answers(proxy: ProxyAssignment, *, is_withdrawn: bool) -> Iterator[str]:
     answer = "http-request return status 200 content-type text/plain hdr cache-control no-store"
     yield f"acl health path {HEALTH_PATH}"
     yield "http-request set-log-level silent if health"
+    if is_withdrawn:
+        yield "option httpclose"  # a balancer that passes TCP on moves a client only with its next connection
+        yield r'http-request return status 503 content-type text/plain string "503 This node reboots.\n" if health'
     yield f"{answer} string {word(proxy.cluster_id or '-')} if health"
     yield from challenge_rules(proxy, answer)
 
