@@ -1,4 +1,4 @@
-"""`swarm-cli cluster up`, `add`, `remove`, `down` and `upgrade`: whole machines, over ssh."""
+"""`swarm-cli cluster up`, `add`, `remove`, `down`, `upgrade` and `reboot`: whole machines, over ssh."""
 
 import os
 from collections.abc import Callable, Sequence
@@ -30,6 +30,8 @@ from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.own_context import context_commands, write_context
 from swarm_cli.remote.packages import Package, find_packages
 from swarm_cli.remote.plan import Plan
+from swarm_cli.remote.reboot import RollingReboot
+from swarm_cli.remote.reboot_turn import RebootSettings
 from swarm_cli.remote.shrink import plan_down, plan_removal
 from swarm_cli.remote.ssh import parse_destination
 from swarm_cli.remote.upgrade import RollingUpgrade
@@ -41,6 +43,8 @@ from swarm_cli.session import current
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 _MACHINE = ParamType("machine", parse_destination)
 _DEFAULT_NAME = "default"
+_BALANCER_WAIT_S = 15
+_PLAIN_REBOOTS = "# Unlike 'cluster reboot', this script moves no tasks or traffic away, and waits for no service."
 _NEXT = """
 The cluster is ready, and {name!r} is the current context. Next:
 
@@ -303,6 +307,62 @@ def upgrade(
     in_use = cluster_version(rolling.manager.ask(lambda client: client.cluster()))
     if not names and in_use < Release.of(rolling.version):
         echo("When you are sure that you will not go back, enable its new features with 'swarm-cli cluster finalize'.")
+
+
+@click.command()
+@click.argument("names", nargs=-1, type=_MACHINE, metavar="[[USER@]HOST...]")
+@click.option("--run", "command", metavar="COMMAND", help="Shell command to run as root before each reboot.")
+@click.option("--if-required", is_flag=True, help="Reboot only machines that have /run/reboot-required, after --run.")
+@click.option(
+    "--balancer-wait",
+    "balancer_wait_s",
+    type=SECONDS,
+    default=_BALANCER_WAIT_S,
+    show_default=True,
+    help="Time that a load balancer needs to notice a change of a node's health URL.",
+)
+@click.option("--ignore-budget", is_flag=True, help="Reboot even if that exceeds a service's disruption budget.")
+@click.option("--force", is_flag=True, help="After --timeout, go on despite the quorum, budgets, jobs and services.")
+@click.option("--cancel", is_flag=True, help="End an unfinished reboot, and restore its node's availability.")
+@yes_option
+@_timeout_option
+@_ssh_options
+def reboot(
+    names: tuple[str, ...], cancel: bool, yes: bool, connections: Machines, only_print: bool, **given: Any
+) -> None:
+    """Reboot the machines one at a time, over ssh.
+
+    Reboots all machines, or the named ones: workers, followers, then the leader. Each waits until the quorum and the
+    services can spare it. Stateless tasks and traffic move away first; tasks with data wait for their node. The command
+    says what will be down, prompts for confirmation, and stops at the first failure. Run it again to continue.
+    """
+    settings = RebootSettings(**given)
+    if settings.command is not None and not settings.command.strip():
+        raise click.UsageError("--run needs a command")
+    if settings.force and not settings.timeout_s:
+        raise click.UsageError("--force takes effect after --timeout, so that cannot be 0")
+    choices = names, only_print, settings.command, settings.if_required, settings.ignore_budget, settings.force
+    if cancel and any(choices):
+        raise click.UsageError("--cancel ends the whole reboot, and takes neither machines nor the options of one")
+    rolling = RollingReboot(connections, _inventory(), settings)
+    if cancel:
+        left = ", ".join(sorted(one_line(node_name(node)) for node in rolling.cancel()))
+        echo(f"The reboot is cancelled; it had not finished with {left}." if left else "No reboot is under way.")
+        return
+    plan = rolling.plan(names)
+    for warning in rolling.downtime():
+        warn(warning)
+    if only_print:
+        echo(_PLAIN_REBOOTS)
+        plan.print()
+        return
+    if rolling.turns:
+        listed = ", ".join(turn.machine.name for turn in rolling.turns)
+        ask(f"This reboots {listed} in turn{', where required' if settings.if_required else ''}.", yes=yes)
+    rolling.run(plan)
+    _show_nodes(rolling.manager)
+    rebooted = ", ".join(turn.machine.name for turn in rolling.turns if turn.is_rebooted)
+    echo(f"\nRebooted: {rebooted}." if rebooted else "\nNo machine was due for a reboot.")
 
 
 def _named_context() -> str | None:

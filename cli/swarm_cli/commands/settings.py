@@ -62,7 +62,17 @@ _REGISTRY = ParamType("registry", registry_host)
 
 
 @click.group(
-    commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade, backup, restore, log_drain]
+    commands=[
+        machines.up,
+        machines.add,
+        machines.remove,
+        machines.down,
+        machines.upgrade,
+        machines.reboot,
+        backup,
+        restore,
+        log_drain,
+    ]
 )
 def cluster() -> None:
     """Set up a cluster over ssh, and manage its settings."""

@@ -1,4 +1,4 @@
-"""Other machines, over ssh: what `cluster up`, `add`, `remove`, `down` and `upgrade` do.
+"""Other machines, over ssh: what `cluster up`, `add`, `remove`, `down`, `upgrade` and `reboot` do.
 
 May import actions, local and render; commands import it.
 """

@@ -13,7 +13,8 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import AccessError, ClientError
 from swarm_api.files.atomic_file import write_private
 from swarm_api.ids import new_id
-from swarm_api.objects_pb2 import REACHABILITY_REACHABLE
+from swarm_api.naming import node_name
+from swarm_api.objects_pb2 import REACHABILITY_REACHABLE, Node
 from swarm_api.security.identity import identify
 from swarm_api.security.join_token import IdentityError
 
@@ -104,6 +105,23 @@ class Inventory:
         taken = self.machines.values()
         believed = {name: node for name, node in claimed.items() if name not in self.machines or node not in taken}
         return {one: self.machines.get(one.name) or believed.get(one.name, "") for one in machines}
+
+    def machines_of(
+        self, connections: Machines, due: Sequence[Node], names: Sequence[str], verb: str
+    ) -> dict[Machine, Node]:
+        """Reach the machines of the nodes that are due, or only the named ones. `verb` is what the user asked for."""
+        if names:
+            named = self.node_ids(connections.reach_all(names))
+            no_node = MachineError("It is not a node; 'swarm-cli cluster add' installs Raftswarm and joins it.")
+            MachinesError.check({one.name: no_node for one, node_id in named.items() if not node_id})
+            return {machine: node for node in due for machine, node_id in named.items() if node_id == node.id}
+        known = {node_id: name for name, node_id in self.machines.items()}
+        if unknown := [node_name(node) for node in due if node.id not in known]:
+            raise CliError(
+                f"It is not known how ssh reaches {', '.join(unknown)}; say that with 'swarm-cli cluster add "
+                f"USER@HOST', or name the machines to {verb}."
+            )
+        return dict(zip(connections.reach_all([known[node.id] for node in due]), due, strict=True))
 
     def record(self, machines: Sequence[Machine]) -> None:
         """Add the machines, and save.

@@ -48,6 +48,7 @@ echo "cli=$(has swarm-cli)"
 echo "package=$(package raftswarm db:Status-Status)"
 echo "version=$(package raftswarm Version)"
 echo "daemon_stopped=$([ -d /run/systemd/system ] && unit is-enabled && ! unit is-active && echo yes)"
+echo "starts_at_boot=$([ -d /run/systemd/system ] && unit is-enabled && echo yes)"
 echo "manager_runs=$(grep -qs ' {NodePaths().manager_socket}$' /proc/net/unix && echo yes)"
 echo "locked=$(ls {NodePaths().locked_mark})"
 echo "creator=$(cat {CREATOR_FILE})"
@@ -91,6 +92,12 @@ class Facts:
     manager_runs: bool = False  #: and is not locked
     python: str = ""  #: such as 3.12: the one that apt has installed, or would; empty when it knows none
     uses_docker_ce: bool = False  #: it has some of Docker's own packages, with which docker.io conflicts
+    starts_at_boot: bool = False  #: systemd starts its daemon
+
+    @property
+    def boot_id(self) -> str:
+        """The id that the kernel makes anew at each boot."""
+        return self.identity.partition(" ")[0]
 
     @staticmethod
     def parse(survey: str, address: str) -> "Facts":
@@ -122,6 +129,7 @@ class Facts:
             manager_runs=bool(said.get("manager_runs")) and not said.get("locked"),
             python=python[0] if python else "",
             uses_docker_ce=uses_docker_ce,
+            starts_at_boot=bool(said.get("starts_at_boot")),
         )
 
 
@@ -234,6 +242,14 @@ class Machines:
         machines, errors = self.reach(names)
         MachinesError.check(errors)
         return machines
+
+    def reach_again(self, name: str) -> None:
+        """Reach a machine even if that has failed before. Raises MachineError."""
+        if self._errors.pop(name, None):
+            self._known.pop(name).connection.close()
+        _, errors = self.reach([name])
+        if errors:
+            raise errors[name]
 
     def _enter(
         self, machines: list[Machine], silently: Callable[[Machine], None], asking: Callable[[Machine], None]

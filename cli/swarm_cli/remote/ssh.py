@@ -94,6 +94,7 @@ class Connection:
         self.destination = parse_destination(destination)
         self.address = ""  #: what the machine says is its end of the connection
         self.is_new = False  #: ssh did not know its host key before
+        self.has_asked = False  #: ssh could not log in without the terminal
         # Not $TMPDIR: on macOS, that is too long for the name of a socket.
         self._folder = tempfile.TemporaryDirectory(prefix="swarm-ssh-", dir="/tmp")
         self.folder = Path(self._folder.name)  #: for sockets; only this user may enter it
@@ -117,6 +118,7 @@ class Connection:
         self.is_new = self.is_new or "Permanently added" in found.err
         if found.code != 0:
             raise self._login_error(found)
+        self.has_asked = may_ask
         login, _, shell = found.out.strip().partition("\n")
         user_id, _, self.address = login.partition(" ")
         self._has_posix_shell = shell in _POSIX_SHELLS

@@ -15,7 +15,7 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.releases import node_version
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_cli.errors import CliError, MachineError, MachinesError
+from swarm_cli.errors import MachineError, MachinesError
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
@@ -39,7 +39,7 @@ class RollingUpgrade:
         """A stage for each of these machines (none: all) that runs another version; CliError if one cannot change."""
         due = self.manager.ask(lambda client: client.upgrade.plan(self.version))
         plan, errors = Plan(), {}
-        for machine, node in self._machines_of(due, names).items():
+        for machine, node in self._inventory.machines_of(self._connections, due, names, "upgrade").items():
             try:
                 self._check(machine, node, may_downgrade=may_downgrade)
                 plan.stages.append({machine: [*self._install(machine), self._wait(machine, node)]})
@@ -58,20 +58,6 @@ class RollingUpgrade:
             self._unlock_key = self.manager.ask(lambda client: client.unlock_key())
         with self.manager.ask(lambda client: client.upgrade).tolerating_restarts():
             plan.run()
-
-    def _machines_of(self, due: Sequence[Node], names: Sequence[str]) -> dict[Machine, Node]:
-        if names:
-            named = self._inventory.node_ids(self._connections.reach_all(names))
-            no_node = MachineError("It is not a node; 'swarm-cli cluster add' installs Raftswarm and joins it.")
-            MachinesError.check({one.name: no_node for one, node_id in named.items() if not node_id})
-            return {machine: node for node in due for machine, node_id in named.items() if node_id == node.id}
-        known = {node_id: name for name, node_id in self._inventory.machines.items()}
-        if unknown := [node_name(node) for node in due if node.id not in known]:
-            raise CliError(
-                f"It is not known how ssh reaches {', '.join(unknown)}; say that with 'swarm-cli cluster add "
-                "USER@HOST', or name the machines to upgrade."
-            )
-        return dict(zip(self._connections.reach_all([known[node.id] for node in due]), due, strict=True))
 
     def _check(self, machine: Machine, node: Node, *, may_downgrade: bool) -> None:
         if machine.facts.node_id != node.id:

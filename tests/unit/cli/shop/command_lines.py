@@ -253,6 +253,7 @@ LEFT_OUT = {
         "cluster add",
         "cluster remove",
         "cluster upgrade",
+        "cluster reboot",
         "cluster down",
     ),
     "They read this machine's engine, or its logs and firewall.": ("import", "image push", "debug bundle"),
