@@ -38,6 +38,7 @@ NEW_FEATURES: dict[str, str] = {
     "GetLogDrainRequest": "A log drain",
     "RemoveLogDrainRequest": "A log drain",
     "ClusterSpec.kept_logs": "Setting bounds for kept logs",
+    "HealthConfig.readiness": "A readiness check",
     "Route.cors": "CORS on a route",
     "Route.rewrites": "Rewriting by pattern",
     "RouteRedirect.by_method": "A redirect with 301 or 302",

@@ -957,6 +957,8 @@ class TaskStatus(_message.Message):
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
+    UNREADY_FIELD_NUMBER: _builtins.int
+    READINESS_CHANGED_AT_FIELD_NUMBER: _builtins.int
     INTERRUPTED_FIELD_NUMBER: _builtins.int
     ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
@@ -973,6 +975,8 @@ class TaskStatus(_message.Message):
     """of its image from a registry; only moves forward"""
     unhealthy: _builtins.bool
     """FAILED because of its health check; not set by workers of 0.1"""
+    unready: _builtins.bool
+    """STARTING or RUNNING, and it fails a health check with `readiness`"""
     interrupted: _builtins.bool
     """FAILED through no fault of its own: with its machine or engine, or after it was given up"""
     roll_call_ns: _builtins.int
@@ -990,6 +994,10 @@ class TaskStatus(_message.Message):
     @_builtins.property
     def states(self) -> _containers.RepeatedCompositeFieldContainer[Global___StateSince]:
         """The states so far, oldest first, by the manager's clock. States that passed between two reports are missing."""
+
+    @_builtins.property
+    def readiness_changed_at(self) -> _timestamp_pb2.Timestamp:
+        """when `unready` last changed, by the manager's clock"""
 
     @_builtins.property
     def data(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FoundData]:
@@ -1010,13 +1018,15 @@ class TaskStatus(_message.Message):
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
         pull: Global___TaskStatus.Pull.ValueType = ...,
         unhealthy: _builtins.bool = ...,
+        unready: _builtins.bool = ...,
+        readiness_changed_at: _timestamp_pb2.Timestamp | None = ...,
         interrupted: _builtins.bool = ...,
         roll_call_ns: _builtins.int | None = ...,
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "container", b"container", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "container", b"container", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015

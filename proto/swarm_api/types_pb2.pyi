@@ -42,7 +42,7 @@ class _TaskStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskState.V
     TASK_STATE_STARTING: _TaskState.ValueType  # 448
     """the container starts, or is not healthy yet"""
     TASK_STATE_RUNNING: _TaskState.ValueType  # 512
-    """the container runs and, where it has a health check, is healthy"""
+    """the container runs and, where it has a health check, has passed it"""
     TASK_STATE_COMPLETE: _TaskState.ValueType  # 576
     """ended by itself with exit code 0"""
     TASK_STATE_SHUTDOWN: _TaskState.ValueType  # 640
@@ -74,7 +74,7 @@ TASK_STATE_READY: TaskState.ValueType  # 384
 TASK_STATE_STARTING: TaskState.ValueType  # 448
 """the container starts, or is not healthy yet"""
 TASK_STATE_RUNNING: TaskState.ValueType  # 512
-"""the container runs and, where it has a health check, is healthy"""
+"""the container runs and, where it has a health check, has passed it"""
 TASK_STATE_COMPLETE: TaskState.ValueType  # 576
 """ended by itself with exit code 0"""
 TASK_STATE_SHUTDOWN: TaskState.ValueType  # 640
@@ -701,7 +701,10 @@ class HealthConfig(_message.Message):
     RETRIES_FIELD_NUMBER: _builtins.int
     START_PERIOD_FIELD_NUMBER: _builtins.int
     START_INTERVAL_FIELD_NUMBER: _builtins.int
+    READINESS_FIELD_NUMBER: _builtins.int
     retries: _builtins.int
+    readiness: _builtins.bool
+    """a task that fails the check runs on, and gets no traffic until it passes"""
     @_builtins.property
     def test(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Docker's form: ["NONE"], ["CMD", ...] or ["CMD-SHELL", "..."]; empty: the image's own check."""
@@ -723,10 +726,11 @@ class HealthConfig(_message.Message):
         retries: _builtins.int = ...,
         start_period: _duration_pb2.Duration | None = ...,
         start_interval: _duration_pb2.Duration | None = ...,
+        readiness: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["interval", b"interval", "start_interval", b"start_interval", "start_period", b"start_period", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["interval", b"interval", "retries", b"retries", "start_interval", b"start_interval", "start_period", b"start_period", "test", b"test", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["interval", b"interval", "readiness", b"readiness", "retries", b"retries", "start_interval", b"start_interval", "start_period", b"start_period", "test", b"test", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -256,6 +256,7 @@ def _health(check: HealthConfig, section: Section) -> None:
         if duration is not None:
             getattr(check, key).CopyFrom(duration)
     check.retries = health.parse("retries", lambda value: parse_whole(scalar_text(value), "number of retries")) or 0
+    check.readiness = health.switch("x-readiness")
     health.finish()
 
 

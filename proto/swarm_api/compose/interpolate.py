@@ -190,6 +190,7 @@ _BOOLEAN_PATHS = (
     "services.*.deploy.x-schedule.suspend",
     "services.*.ports.*.x-force-port",
     "services.*.healthcheck.disable",
+    "services.*.healthcheck.x-readiness",
     "services.*.volumes.*.read_only",
     "services.*.volumes.*.bind.create_host_path",
     "services.*.volumes.*.volume.nocopy",

@@ -166,6 +166,8 @@ def _health(check: HealthConfig) -> Iterator[str]:
         yield f"task.container.healthcheck.test begins with {check.test[0]!r}; use NONE, CMD or CMD-SHELL."
     elif len(check.test) == 1 and check.test[0] != "NONE":
         yield "task.container.healthcheck.test has no command."
+    if check.readiness and check.test[:1] == ["NONE"]:
+        yield "task.container.healthcheck.readiness needs a health check, but that is disabled; remove one of the two."
     times = {name: getattr(check, name) for name in ("interval", "timeout", "start_period", "start_interval")}
     yield from duration_problems("task.container.healthcheck", **times)
     for name, time in times.items():

@@ -28,6 +28,8 @@ _OF_TASK = {
     "fail": Action("failed", _ERROR),
     "oom": Action("failed", _ERROR),
     "unhealthy": Action("failed", _ERROR),
+    "unready": Action("is not ready", _WARNING),
+    "ready": Action("is ready"),
     "reject": Action("was rejected", _ERROR),
     "lose": Action("is lost", _ERROR),
     "replace": Action("replaces"),
