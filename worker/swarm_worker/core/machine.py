@@ -116,6 +116,7 @@ class Machine:
         if task.status.state in TERMINAL and record.state not in TERMINAL:
             record.state, record.message, record.err = task.status.state, task.status.message, task.status.err
             record.unhealthy = task.status.unhealthy
+            record.unready = False
         if event.repeat and record.state > task.status.state:
             record.report()
 
@@ -124,6 +125,7 @@ class Machine:
         state = max(status.state, TaskState.TASK_STATE_ASSIGNED)
         record = TaskRecord(task, state, status.message, status.err, status.unhealthy, network_generation=generation)
         record.interrupted = status.interrupted
+        record.unready = status.unready
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
         self.records[task.id] = record

@@ -187,15 +187,27 @@ def _follow_runs(record: TaskRecord, container: Container, context: NodeContext)
 
 def _record_health(record: TaskRecord, container: Container) -> None:
     record.started = True
-    if container.health is Health.UNHEALTHY:
-        output = " ".join(container.health_output.split()) or "its health check failed"
+    is_readiness = record.task.spec.container.healthcheck.readiness
+    output = " ".join(container.health_output.split()) or "its health check failed"
+    if container.health is Health.UNHEALTHY and not is_readiness:
         record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY_IN_0_1, f"unhealthy: {output}", unhealthy=True)
     elif _awaits_post_start(record):
         _run_post_start(record, container)
     elif container.health is Health.STARTING:
         record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
+    elif container.health is Health.UNHEALTHY:
+        _record_unready(record, output)
+    elif container.health is Health.NONE and is_readiness:
+        _record_unready(record, "neither the service nor its image has a health check")
     else:
         record.advance(TaskState.TASK_STATE_RUNNING, "running")
+
+
+def _record_unready(record: TaskRecord, reason: str) -> None:
+    """Report only the first failure in a row: each report is a commit, and a check may print the time."""
+    if not record.unready:
+        state = max(record.state, TaskState.TASK_STATE_STARTING)
+        record.advance(state, "not ready", f"not ready: {reason}", unready=True)
 
 
 def _answer_roll_call(record: TaskRecord) -> None:

@@ -58,6 +58,7 @@ class TaskRecord:
     message: str = ""
     err: str = ""
     unhealthy: bool = False  # it failed because of its health check
+    unready: bool = False  # it fails its readiness check, and runs on
     container: Container | None = None
     pull: TaskStatus.Pull.ValueType = TaskStatus.PULL_NONE
     assigned: bool = True
@@ -141,13 +142,16 @@ class TaskRecord:
         asked = self.task.run.stop_signal or self.task.spec.container.stop_signal
         return asked or (self.container.stop_signal if self.container else "")
 
-    def advance(self, state: int, message: str, err: str = "", *, unhealthy: bool = False) -> None:
+    def advance(
+        self, state: int, message: str, err: str = "", *, unhealthy: bool = False, unready: bool = False
+    ) -> None:
         """Move to `state` and report it; never backwards, never out of a final state. A new message alone counts."""
         forward = state > self.state and not self.ended
         changed = state == self.state and not self.ended and (message, err) != (self.message, self.err)
         if not (forward or changed):
             return
         self.state, self.message, self.err, self.unhealthy = state, message, err, unhealthy
+        self.unready = unready
         self.report()
 
     def note_success(self, step: Step) -> None:
@@ -173,6 +177,7 @@ class TaskRecord:
         """The observed status, without a timestamp."""
         status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
         status.pull, status.unhealthy = self.pull, self.unhealthy
+        status.unready = self.unready
         status.data.extend(self.unexpected_data)
         for volume in self.anonymous_volumes.values():
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)

@@ -141,7 +141,8 @@ class DumpLoads(BackupHooks):
         while (now := time.monotonic()) < began + _START_TIMEOUT_S:
             found = await loaders.inspect(self._engine, name)
             container = found.container
-            if container.phase is not Phase.RUNNING or container.health is Health.UNHEALTHY:
+            has_failed = container.health is Health.UNHEALTHY and not loading.task.spec.container.healthcheck.readiness
+            if container.phase is not Phase.RUNNING or has_failed:
                 raise _not_started(loading, container)
             if found.exposes_ports and now < began + _LISTEN_TIMEOUT_S and not _listens(container.pid):
                 unready_at = now
