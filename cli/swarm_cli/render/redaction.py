@@ -55,7 +55,7 @@ _RULES = tuple(
         (rf"({_NAME_IN_TEXT}\\*[\"']?\s*[=:]\s*)(?:\"(?:[^\"\\]|\\.)*\"|'[^']*'|[^\s,;&]+)", re.IGNORECASE),
         (rf"((?=--){_NAME_IN_TEXT}\s+)\S+", re.IGNORECASE),
         # What a container said last, in the error of its task: to the end of the line.
-        (r"((?:exited with code \d+|unhealthy): ).+", 0),
+        (r"((?:exited with code \d+|unhealthy|not ready): ).+", 0),
         # Long and random: keys in base64, tokens.  Ids and digests have no capital letters.
         (r"(?<![\w+-])()(?=[\w+-]*[a-z])(?=[\w+-]*[A-Z])(?=[\w+-]*\d)[\w+-]{32,}", re.ASCII),
     )

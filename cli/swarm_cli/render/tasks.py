@@ -62,16 +62,9 @@ def task_table(
         is_of_update = is_wanted(task) and task.service_id in outdated
         age = "old" if task.spec_version.index in outdated.get(task.service_id, ()) else "new"
         version = [age if is_of_update else ""] if with_version else []
-        state = (
-            "Paused"
-            if task.status.container.paused and not is_over(task)
-            else state_name(task.status.state).capitalize()
-        )
         name = naming.task_name(task, node_name(task.node_id, nodes) or short_id(task.id))
         loss = _loss(task, nodes) or (_FAULT if task.id in evaded and not task.status.err else "")
-        reported = Cell(
-            f"{state} {ago(task.status.timestamp, now_s)}".strip(), _STYLES.get(task.status.state, "yellow")
-        )
+        reported = _reported_state(task, now_s)
         most = _SHORT if slot in explained else _LONG
         reason = Cell(loss or why(task, whole=whole, most=most), "red" if loss or task.status.err else "")
         if not loss and task.replaces in failed and _is_restarting(task):
@@ -110,6 +103,16 @@ def _outdated(tasks: Iterable[Task]) -> dict[str, set[int]]:
         if old := {version for version, task in by_version.items() if container_fields(task.spec) != newest}:
             outdated[service_id] = old
     return outdated
+
+
+def _reported_state(task: Task, now_s: float) -> Cell:
+    status = task.status
+    state, since, style = state_name(status.state).capitalize(), status.timestamp, _STYLES.get(status.state, "yellow")
+    if status.container.paused and not is_over(task):
+        state = "Paused"
+    elif status.unready:
+        state, since, style = "Unready", status.readiness_changed_at, "yellow"
+    return Cell(f"{state} {ago(since, now_s)}".strip(), style)
 
 
 def _loss(task: Task, nodes: Mapping[str, Node]) -> str:

@@ -61,7 +61,15 @@ def _running(view: View, name: str, tasks: Sequence[Task]) -> tuple[Task, bool]:
         if ended is not None and not is_over(latest) and is_failure(ended.status):
             why += f"; last failure: {problem_of(ended.status)}"
         raise RefusedError(f"no task of {name} runs; {task_name(latest, view.name_of_node(latest.node_id))}: {why}")
-    running.sort(key=lambda task: (view.node_is_gone(task.node_id), not is_wanted(task), task.slot, task.node_id))
+    running.sort(
+        key=lambda task: (
+            view.node_is_gone(task.node_id),
+            not is_wanted(task),
+            task.status.unready,
+            task.slot,
+            task.node_id,
+        )
+    )
     return running[0], len(running) > 1
 
 

@@ -46,13 +46,15 @@ def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
     request.cluster_id = view.cluster.id if view.cluster else ""
     tasks = tasks_with(view, name_of(series), copy.node_id)
     if run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE:
-        request.pause_task_ids.extend(task.id for task in tasks if task.status.state == TASK_STATE_RUNNING)
+        writers = (task for task in tasks if task.status.state == TASK_STATE_RUNNING or task.status.unready)
+        request.pause_task_ids.extend(task.id for task in writers)
     commands = commands_of(run.policy)
     own = [task for task in tasks if task.service_annotations.name == run.service]
     if commands and not own:  # the files of a stopped service are at rest, and stand in for its dump
         request.live = False
     elif commands:
-        task = next((task for task in own if takes_commands(view, task)), None)
+        # An unready member may lag behind, and its dump would pass for a recent one.
+        task = next((task for task in own if takes_commands(view, task) and not task.status.unready), None)
         if task is None:
             raise BackupError(f"No task of service {run.service} is ready to run its commands; check the service.")
         for key in commands.keys() - {"load"}:

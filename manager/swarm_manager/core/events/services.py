@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.objects_pb2 import ScheduledRun, Service, UpdateStatus
 from swarm_api.spec.field_diff import changed_fields, differences
-from swarm_api.states import is_unhealthy
 from swarm_api.types_pb2 import TASK_STATE_FAILED
 
 from swarm_manager.core.state.snapshot import View
@@ -71,5 +70,5 @@ def _runs(view: View, old: Service, new: Service) -> Iterator[ClusterEvent]:
 def _last_crash(view: View, service: Service, since_ns: int) -> str:
     """Return the id of the task that failed last, among those made since then; empty if none did."""
     recent = (task for task in view.tasks_of_service(service.id).values() if ns(task.meta.created_at) >= since_ns)
-    failed = [task for task in recent if task.status.state == TASK_STATE_FAILED or is_unhealthy(task.status)]
+    failed = [task for task in recent if task.status.state == TASK_STATE_FAILED or task.status.unready]
     return max(failed, key=lambda task: (ns(task.status.timestamp), task.id)).id if failed else ""

@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.events.replacements import Cause, cause_of_replacement
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import is_healthy, is_live
 from swarm_manager.core.state.snapshot import View
 
 _ACTIONS = {
@@ -54,6 +54,7 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
             is_silent = is_standalone(task) and state in (TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN)
             if state != old.status.state and state in _ACTIONS and not is_silent:
                 yield _new_state(view, task)
+            yield from _readiness(view, old, task)
         if state < TASK_STATE_ASSIGNED and _waits(task) and (old is None or not _waits(old)):
             event = waiting.setdefault(task.service_id, _about(OBJECT_KIND_SERVICE, task.service_id, task))
             event.action, event.reason = "wait", task.status.err.rstrip(".")
@@ -74,6 +75,14 @@ def _pull(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:
             event = _of_task(view, task)
             event.action, event.reason = action, task.spec.container.image
             yield event
+
+
+def _readiness(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:
+    if task.status.unready != old.status.unready and (task.status.unready or is_healthy(task)):
+        event = _of_task(view, task)
+        event.action = "unready" if task.status.unready else "ready"
+        event.reason = task.status.err.removeprefix("not ready: ")
+        yield event
 
 
 def _new_state(view: View, task: Task) -> ClusterEvent:

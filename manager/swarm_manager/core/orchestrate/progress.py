@@ -188,7 +188,8 @@ def _has_failed(found: ServiceProgress) -> bool:
 
 
 def _runs(view: View, task: Task) -> bool:
-    return view.is_known_to_run(task) and not (task.status.container.paused or task.status.container.exited)
+    status = task.status
+    return view.is_known_to_run(task) and not (status.unready or status.container.paused or status.container.exited)
 
 
 def _slots_wanted(view: View, service: Service, wanted: list[Task]) -> int:
@@ -258,9 +259,12 @@ def _paused(view: View, wanted: list[Task]) -> str:
 
 def _waiting_for(view: View, wanted: list[Task]) -> str:
     waiting = (t for t in wanted if not view.is_known_to_run(t) and t.status.state != TASK_STATE_COMPLETE)
-    task = min(waiting, key=lambda t: (t.slot, t.node_id, t.id), default=None)
+    unready = [task for task in wanted if task.status.unready and not view.node_is_gone(task.node_id)]
+    task = min(unready or waiting, key=lambda t: (t.slot, t.node_id, t.id), default=None)
     if task is None:
         return ""
+    if unready:
+        return f"{_place(view, task)} is {task.status.err}"
     if task.status.state == TASK_STATE_RUNNING and (node := view.nodes.get(task.node_id)) is not None:
         why = "down" if node.status.state == NODE_STATE_DOWN else "not back since the cluster was restored"
         return f"{_place(view, task)} waits for its node {node_name(node)}, which is {why}"

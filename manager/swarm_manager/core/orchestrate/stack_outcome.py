@@ -111,7 +111,8 @@ def _outcome(
     of_update = (
         task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
     )
-    if verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and any(is_failure(task.status) for task in of_update):
+    has_failures = any(is_failure(task.status) or task.status.unready for task in of_update)
+    if verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and has_failures:
         return FAILED
     return FAILED if verdict == ServiceProgress.VERDICT_FAILED else UNFINISHED
 

@@ -36,7 +36,7 @@ from swarm_manager.core.releases import (
     release_of_task,
     waiting_entry,
 )
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import is_assigned, is_healthy, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -160,6 +160,8 @@ def _earlier_version_meets(
     is_one_shot = is_job(service.spec) or any(task.status.state == TASK_STATE_COMPLETE for task in earlier)
     if condition == ServiceDependency.CONDITION_STARTED and is_one_shot:
         return True
+    if condition == ServiceDependency.CONDITION_HEALTHY:
+        earlier = [task for task in earlier if not task.status.unready]
     return finds_any([task for task in earlier if _is_active(view, task) and task.status.state == TASK_STATE_RUNNING])
 
 
@@ -193,6 +195,6 @@ def _meets(
         return TASK_STATE_COMPLETE in states and not any(TASK_STATE_NEW < s < TASK_STATE_COMPLETE for s in states)
     active = [task for task in current if _is_active(view, task)]
     if condition == ServiceDependency.CONDITION_HEALTHY:
-        return finds_any([task for task in active if task.status.state == TASK_STATE_RUNNING])
+        return finds_any(list(filter(is_healthy, active)))
     has_finished = any(is_wanted(task) and task.status.state == TASK_STATE_COMPLETE for task in current)
     return has_finished or finds_any([task for task in active if task.status.state >= TASK_STATE_STARTING])

@@ -7,10 +7,11 @@ from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
 from swarm_api.states import is_failure, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
 from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.state.objects import is_healthy
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -53,7 +54,7 @@ def _holding_up(view: View, service: Service, now_ns: int, *, has_to_end: bool) 
             yield task
         if not is_wanted(task) or task.status.state == TASK_STATE_COMPLETE:
             continue
-        is_serving = task.status.state == TASK_STATE_RUNNING and not has_to_end
+        is_serving = is_healthy(task) and not has_to_end
         crash_probation_ns = probation_ns(view, task, is_outdated)
         if crash_probation_ns and (not is_serving or now_ns < running_since_ns(task) + crash_probation_ns):
             yield view.tasks[task.replaces]

@@ -209,7 +209,8 @@ def without_targets(view: View, route: EffectiveRoute, now_ns: int) -> tuple[Jud
     )
     if state.verdict in _AT_REST or not state.wanted:
         return Judgement(severity=SEVERITY_NONE, state="stopped", reason=reason), remedy
-    severity = SEVERITY_BUSY if state.verdict == ServiceProgress.VERDICT_WAITING else SEVERITY_ERROR
+    is_unready = any(is_wanted(task) and task.status.unready for task in tasks_of_route(view, route))
+    severity = SEVERITY_BUSY if state.verdict == ServiceProgress.VERDICT_WAITING and not is_unready else SEVERITY_ERROR
     return Judgement(severity=severity, state="no targets", reason=reason), remedy
 
 

@@ -27,6 +27,7 @@ _PREDICATES = {
     Cause.DATA_LOST: ("has lost its data", "have lost their data"),
     Cause.TASK_FAILED: ("has failed", "have failed"),
     Cause.TASK_FAILING: ("does not start", "do not start"),
+    Cause.TASK_UNREADY: ("is not ready", "are not ready"),
     Cause.NO_NODE: ("cannot be placed", "cannot be placed"),
     Cause.NO_ADDRESS: ("gets no address", "get no address"),
 }
@@ -74,6 +75,9 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
         since=first.attempts[-1].status.timestamp if first.attempts else first.task.meta.created_at,
         log_task_id=_with_log(view, first.attempts),
     )
+    if first.cause is Cause.TASK_UNREADY:
+        problem.since.CopyFrom(first.task.status.readiness_changed_at)
+        problem.log_task_id = first.task.id
     problem.remedy.action = _after_failure(first.attempts[0]) if first.attempts else _end_of_wait(view, first)
     service = first.task.service_annotations.name
     if first.cause is Cause.TASK_FAILED and (back := way_back(view, view.services[first.task.service_id])):
@@ -90,6 +94,8 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
 def _end_of_wait(view: View, trouble: Trouble) -> str:
     if trouble.cause is Cause.DATA_LOST:
         return "Bring the data back, restore a backup, or give them up so that the task starts empty."
+    if trouble.cause is Cause.TASK_UNREADY:
+        return "Read its log. It is not restarted, and gets traffic again when its check passes."
     if trouble.cause is Cause.NO_ADDRESS:
         return "Run fewer tasks in the network, or use one with a larger subnet."
     if way_out(view, trouble.task):

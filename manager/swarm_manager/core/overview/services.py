@@ -26,6 +26,7 @@ _STATE_OF_PROBLEM = {
     "job_failed": "failed",
     "task_failed": "failed",
     "task_failing": "failing",
+    "task_unready": "unready",
 }
 
 

@@ -46,6 +46,7 @@ class Cause(Enum):
     DATA_LOST = "data lost"
     TASK_FAILED = "failed"
     TASK_FAILING = "failing"
+    TASK_UNREADY = "unready"
     NO_NODE = "no node"
     NO_ADDRESS = "no address"
 
@@ -135,6 +136,8 @@ class TaskJudge:
     def _failure(self, task: Task, attempts: tuple[Task, ...]) -> Trouble | None:
         if task.status.state >= TASK_STATE_FAILED and self._progress.failed:
             return Trouble(Cause.TASK_FAILED, task, _how_it_ended(task), attempts or (task,))
+        if task.status.unready:
+            return Trouble(Cause.TASK_UNREADY, task, sentence(task.status.err))
         if not attempts:
             return None
         failed_at_once = is_failure(attempts[0].status) and lifetime_ns(attempts[0]) < STABLE_AFTER_CRASH_NS

@@ -41,10 +41,15 @@ def is_assigned(task: Task) -> bool:
     return task.status.state >= TASK_STATE_ASSIGNED
 
 
+def is_healthy(task: Task) -> bool:
+    """Whether the task ran and passed its health check, if it has one, when its node last reported."""
+    return task.status.state == TASK_STATE_RUNNING and not task.status.unready
+
+
 def is_serving(task: Task) -> bool:
     """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
     container = task.status.container
-    if task.run.stopped:
+    if task.run.stopped or task.status.unready:
         return False
     return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
 

@@ -118,7 +118,7 @@ class PlanningTransaction(Transaction):
             new.status.timestamp.CopyFrom(self.now)
         new.status.state = state
         new.status.message = message
-        new.status.unhealthy = False
+        new.status.unhealthy = new.status.unready = False
         new.status.err = err
         new.status.waiting_for = waiting_for
         self.put(OBJECT_KIND_TASK, new)

@@ -36,6 +36,7 @@ CLUSTER_TIMES = frozenset(
         "StateSince.since",
         "Task.start_after",
         "TaskRow.since",
+        "TaskStatus.readiness_changed_at",
         "TaskStatus.running_since",
         "TaskStatus.timestamp",
         "UpdateStatus.completed_at",

@@ -49,6 +49,10 @@ def merge_reports(view: View, node_id: str, reports: Iterable[TaskReport], now: 
 def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     """The task with the reported status; the task itself when the report says nothing new."""
     old = task.status
+    if reported.unready and old.state == TASK_STATE_RUNNING and reported.state == TASK_STATE_STARTING:
+        reported = copy_of(reported)  # a daemon that has started again may not know that the task was ready once
+        reported.state = TASK_STATE_RUNNING
+        reported.host_ports.extend(old.host_ports)
     is_same_state = reported.state == old.state and is_live(task)
     if not is_same_state and not may_advance(old.state, reported.state):
         return task
@@ -75,6 +79,11 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
         status.running_since.CopyFrom(old.running_since)
     elif status.state == TASK_STATE_RUNNING:
         status.running_since.CopyFrom(now)
+    status.ClearField("readiness_changed_at")
+    if status.unready != old.unready:
+        status.readiness_changed_at.CopyFrom(now)
+    elif old.HasField("readiness_changed_at"):
+        status.readiness_changed_at.CopyFrom(old.readiness_changed_at)
     return task if status == old else new
 
 

@@ -54,8 +54,12 @@ def health_log_json(log: HealthLog) -> Json:
 def health_of(container: ClusterContainer) -> str:
     """Return starting, healthy or unhealthy; or nothing if it has no known health check."""
     task = container.task
-    if task.spec.HasField("standalone") or task.spec.container.healthcheck.test[:1] in ([], ["NONE"]):
+    check = task.spec.container.healthcheck
+    has_check = check.readiness or check.test[:1] not in ([], ["NONE"])
+    if task.spec.HasField("standalone") or not has_check:
         return task.status.container.run.health
+    if task.status.unready:
+        return "unhealthy"
     if task.status.state < TaskState.TASK_STATE_RUNNING:
         return "starting"
     return "healthy" if task.status.state == TaskState.TASK_STATE_RUNNING else "unhealthy"

@@ -19,6 +19,8 @@ _CONTAINER_ACTIONS = {
     "stop": ("die", "stop"),
     "oom": ("oom", "die"),
     "unhealthy": ("health_status: unhealthy", "die"),
+    "unready": ("health_status: unhealthy",),
+    "ready": ("health_status: healthy",),
 }
 _ATTRIBUTES = {
     "ready": {"state.new": "ready"},
