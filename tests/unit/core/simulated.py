@@ -322,6 +322,12 @@ class SimulatedCluster:
     def end_task(self, task: Task, state: TaskState.ValueType = TaskState.TASK_STATE_FAILED) -> None:
         self._report(task.node_id, [self.workers[task.node_id].end(task.id, state)])
 
+    def set_ready(self, task: Task, *, is_ready: bool) -> None:
+        """The task passes or fails its readiness check."""
+        news = report(task.id, task.status.state, "" if is_ready else "not ready: it lags")
+        news.status.unready = not is_ready
+        self._report(task.node_id, [news])
+
     def _report(self, node_id: str, reports: list[TaskReport]) -> bool:
         changes = merge_reports(self.snapshot, node_id, reports, self.now)
         if changes:

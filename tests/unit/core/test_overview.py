@@ -91,6 +91,15 @@ def test_ordinary_work_is_never_a_problem() -> None:
     assert (set(cluster.reader.rows), cluster.history) == ({"n1", "n2", "n3"}, [[]])
 
 
+def test_an_unready_task_is_a_problem_until_it_passes() -> None:
+    cluster = Watched(service_spec("db", replicas=2))
+    task = cluster.running("db")[0]
+    cluster.set_ready(task, is_ready=False)
+    assert [cluster.reader.states[name] for name in ("db", "db.1", "db.2")] == ["unready", "unready", "running"]
+    cluster.set_ready(task, is_ready=True)
+    assert cluster.history == [[], ["db.1 is not ready"], []]
+
+
 def test_a_lost_node_is_one_problem() -> None:
     agent = service_spec("agent")
     getattr(agent, "global").SetInParent()

@@ -40,10 +40,12 @@ def was_failing(reconciler: ServiceReconciler, slot: Slot, at_ns: int) -> bool:
     then = max(earlier, key=lambda task: (created_ns(task), is_live(task)))
     if is_failure(then.status) and ns(then.status.timestamp) <= at_ns:
         return True
+    if then.status.unready and ns(then.status.readiness_changed_at) <= at_ns:
+        return True
     probation = probation_ns(reconciler.txn, then, reconciler.differs_from(then))
     has_run = then.status.HasField("running_since")
     return bool(probation) and (not has_run or running_since_ns(then) + probation > at_ns)
 
 
 def _is_first_start(task: Task) -> bool:
-    return is_live(task) and not task.replaces and not task.status.HasField("running_since")
+    return is_live(task) and not (task.replaces or task.status.unready or task.status.HasField("running_since"))

@@ -125,7 +125,7 @@ def _only_starts(event: Event, view: View) -> bool:
     old, new = event.old, event.new
     if not isinstance(old, Task) or not isinstance(new, Task) or old.desired_state != new.desired_state:
         return False
-    if old.status.roll_call_ns != new.status.roll_call_ns:
+    if old.status.roll_call_ns != new.status.roll_call_ns or old.status.unready != new.status.unready:
         return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False

@@ -33,7 +33,7 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, c
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
 from swarm_manager.core.schedule.volumes import has_local_volumes
-from swarm_manager.core.state.objects import copy_of, is_assigned
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_healthy
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -165,7 +165,7 @@ class _Rebalancing:
         oldest = [wanted[0] for slot in self._reconciler.slots.values() if (wanted := slot.wanted())]
         if len(oldest) != replicas_of(self._service) or self._service.update_status.state in _UPDATING:
             return False
-        if not all(task.status.state == TASK_STATE_RUNNING and self._is_up_to_date(task) for task in oldest):
+        if not all(is_healthy(task) and self._is_up_to_date(task) for task in oldest):
             return False
         moving = self._moving()
         return all(len(slot.wanted()) < 2 for slot in self._reconciler.slots.values() if slot not in moving)

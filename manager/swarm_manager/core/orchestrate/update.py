@@ -5,7 +5,8 @@ until that task runs and the delay has passed.  `Service.update_status` only hol
 update is in progress, since when, and whether it is paused or rolling back.
 
 A slot counts as failed if a task of the current spec, created since the update started, failed or was rejected before
-it ran or within `monitor` of running.  Failures from before a user resumed the update do not count.
+it ran or within `monitor` of running.  So does one that has been unready since such a moment.  Failures from before a
+user resumed the update do not count.
 
 A slot that is down for any reason counts against the parallelism, so no healthy task stops while too many are down.
 Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
@@ -28,7 +29,7 @@ from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_failure
+from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -56,7 +57,7 @@ from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.objects import copy_of, is_healthy, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 
@@ -207,7 +208,8 @@ class Update:
 
     def _was_tried(self, slot: Slot) -> bool:
         """Whether this update gave the slot the current spec, and the new task failed while the old one still runs."""
-        return any(self._is_of_update(task) and task.status.state in _FAILURES for task in slot.tasks.values())
+        failed = (task for task in slot.tasks.values() if task.status.state in _FAILURES or task.status.unready)
+        return any(map(self._is_of_update, failed))
 
     def _target(self) -> int:
         """How many slots are to get the current spec."""
@@ -219,7 +221,7 @@ class Update:
         replaced = slot.tasks.get(task.replaces)
         if replaced is None or self._is_away(task) or not self._is_update_step(replaced, task):
             return False
-        if is_live(task) and task.status.state < TASK_STATE_RUNNING:
+        if is_live(task) and task.status.state < TASK_STATE_RUNNING and not self._is_failure(task):
             return True
         delay_ends_ns = ns(task.status.timestamp) + duration_ns(self._config.delay)
         return self._reconciler.must_wait(delay_ends_ns)
@@ -315,12 +317,13 @@ class Update:
                 yield max(failed, key=lambda t: ns(t.status.timestamp))
 
     def _is_failure(self, task: Task) -> bool:
-        if not is_failure(task.status) or not self._is_of_update(task):
+        is_unready = task.status.unready and is_wanted(task)
+        if not (is_unready or is_failure(task.status)) or not self._is_of_update(task):
             return False
-        ended_ns = ns(task.status.timestamp)
-        if self._status.HasField("resumed_at") and ended_ns < ns(self._status.resumed_at):
+        failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
+        if self._status.HasField("resumed_at") and failed_ns < ns(self._status.resumed_at):
             return False
-        return not task.status.HasField("running_since") or ended_ns - _monitored_since_ns(task) <= self._monitor_ns()
+        return not task.status.HasField("running_since") or failed_ns - _monitored_since_ns(task) <= self._monitor_ns()
 
     def _is_of_update(self, task: Task) -> bool:
         return created_ns(task) >= ns(self._status.started_at) and not self._is_outdated(task)
@@ -343,7 +346,7 @@ class Update:
     def _complete_after_monitoring(self) -> None:
         """Complete the update once all new tasks have run for the monitoring period. A canary then waits."""
         updated = [task for _, task in self._slots if self._side(task) is _Side.CURRENT and not self._is_away(task)]
-        if any(is_live(task) and task.status.state < TASK_STATE_RUNNING for task in updated):
+        if any(is_live(task) and not is_healthy(task) for task in updated):
             return
         started_ns = ns(self._status.started_at)
         monitored = [_monitored_since_ns(task) for task in updated if created_ns(task) >= started_ns]
