@@ -19,6 +19,7 @@ import sys
 import time
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import grpc
@@ -39,6 +40,7 @@ from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_s
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_session_channel
+from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.session import Session
 
 if TYPE_CHECKING:
@@ -109,6 +111,7 @@ class FakeWorker:
         self.has_updates = asyncio.Event()
         self.has_applied = asyncio.Event()
         self.start_barrier = self.drain_barrier = Barrier(0)  # no task waits
+        self.contact = LeaderContact(Path(os.devnull), is_needed=lambda: False, on_silence=lambda _: None)
         self.acknowledged = _AcknowledgedReports()
         self.reports: PendingReports = self.acknowledged
         self._start_s = start_s

@@ -845,9 +845,12 @@ class HeartbeatRequest(_message.Message):
     APPLIED_SEQUENCE_FIELD_NUMBER: _builtins.int
     LOAD_FIELD_NUMBER: _builtins.int
     BUSY_TASKS_FIELD_NUMBER: _builtins.int
+    CONFIRM_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     applied_sequence: _builtins.int
     """of the last message of this session whose assignments the node's networking has applied;"""
+    confirm: _builtins.bool
+    """the node has tasks with ON_DISCONNECT_STOP, and asks for `confirmed`"""
     @_builtins.property
     def sent_at(self) -> _timestamp_pb2.Timestamp:
         """on the node's clock, which the leader compares with its own"""
@@ -870,10 +873,11 @@ class HeartbeatRequest(_message.Message):
         applied_sequence: _builtins.int = ...,
         load: _readings_pb2.NodeLoad | None = ...,
         busy_tasks: _abc.Iterable[_builtins.str] | None = ...,
+        confirm: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["load", b"load", "sent_at", b"sent_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "busy_tasks", b"busy_tasks", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "busy_tasks", b"busy_tasks", "confirm", b"confirm", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -884,6 +888,9 @@ class HeartbeatResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     PERIOD_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
+    confirmed: _builtins.bool
+    """a quorum followed this leader after the heartbeat had arrived"""
     @_builtins.property
     def period(self) -> _duration_pb2.Duration:
         """until the next heartbeat"""
@@ -892,10 +899,11 @@ class HeartbeatResponse(_message.Message):
         self,
         *,
         period: _duration_pb2.Duration | None = ...,
+        confirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["period", b"period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["period", b"period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "period", b"period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

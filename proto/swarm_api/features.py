@@ -33,6 +33,8 @@ NEW_FEATURES: dict[str, str] = {
     "ServiceSpec.recreations": "Recreating a lost volume",
     "StartRebootRequest": "A rolling reboot",
     "AdvanceRebootRequest": "A rolling reboot",
+    "OnDisconnect.ON_DISCONNECT_STOP": "Stopping tasks on a disconnect",
+    "TaskSpec.disconnect_timeout": "Stopping tasks on a disconnect",
     "LogRead.grep": "Searching logs",
     "SetLogDrainRequest": "A log drain",
     "GetLogDrainRequest": "A log drain",

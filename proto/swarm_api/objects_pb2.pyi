@@ -960,6 +960,7 @@ class TaskStatus(_message.Message):
     UNREADY_FIELD_NUMBER: _builtins.int
     READINESS_CHANGED_AT_FIELD_NUMBER: _builtins.int
     INTERRUPTED_FIELD_NUMBER: _builtins.int
+    DISCONNECTED_FIELD_NUMBER: _builtins.int
     ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
@@ -979,6 +980,8 @@ class TaskStatus(_message.Message):
     """STARTING or RUNNING, and it fails a health check with `readiness`"""
     interrupted: _builtins.bool
     """FAILED through no fault of its own: with its machine or engine, or after it was given up"""
+    disconnected: _builtins.bool
+    """it stops, or has ended, because of ON_DISCONNECT_STOP"""
     roll_call_ns: _builtins.int
     """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts, and by workers of 0.2."""
     @_builtins.property
@@ -1021,12 +1024,13 @@ class TaskStatus(_message.Message):
         unready: _builtins.bool = ...,
         readiness_changed_at: _timestamp_pb2.Timestamp | None = ...,
         interrupted: _builtins.bool = ...,
+        disconnected: _builtins.bool = ...,
         roll_call_ns: _builtins.int | None = ...,
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "container", b"container", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015

@@ -732,12 +732,16 @@ class TaskSpec(_message.Message):
         """replace the tasks of an unreachable node"""
         ON_DISCONNECT_KEEP: TaskSpec._OnDisconnect.ValueType  # 1
         """keep them until it returns"""
+        ON_DISCONNECT_STOP: TaskSpec._OnDisconnect.ValueType  # 2
+        """the node ends them, and then they are replaced; a change to or from this replaces the tasks"""
 
     class OnDisconnect(_OnDisconnect, metaclass=_OnDisconnectEnumTypeWrapper): ...
     ON_DISCONNECT_REPLACE: TaskSpec.OnDisconnect.ValueType  # 0
     """replace the tasks of an unreachable node"""
     ON_DISCONNECT_KEEP: TaskSpec.OnDisconnect.ValueType  # 1
     """keep them until it returns"""
+    ON_DISCONNECT_STOP: TaskSpec.OnDisconnect.ValueType  # 2
+    """the node ends them, and then they are replaced; a change to or from this replaces the tasks"""
 
     CONTAINER_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
@@ -747,6 +751,7 @@ class TaskSpec(_message.Message):
     LOG_DRIVER_FIELD_NUMBER: _builtins.int
     FORCE_UPDATE_FIELD_NUMBER: _builtins.int
     ON_DISCONNECT_FIELD_NUMBER: _builtins.int
+    DISCONNECT_TIMEOUT_FIELD_NUMBER: _builtins.int
     ONE_OFF_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
     force_update: _builtins.int
@@ -769,6 +774,10 @@ class TaskSpec(_message.Message):
     @_builtins.property
     def log_driver(self) -> _types_pb2.Driver: ...
     @_builtins.property
+    def disconnect_timeout(self) -> _duration_pb2.Duration:
+        """With ON_DISCONNECT_STOP: a task has ended this long after its node's last confirmed heartbeat. Unset: a minute."""
+
+    @_builtins.property
     def standalone(self) -> Global___Standalone:
         """set: it is a standalone container (standalone.proto)"""
 
@@ -783,12 +792,13 @@ class TaskSpec(_message.Message):
         log_driver: _types_pb2.Driver | None = ...,
         force_update: _builtins.int = ...,
         on_disconnect: Global___TaskSpec.OnDisconnect.ValueType = ...,
+        disconnect_timeout: _duration_pb2.Duration | None = ...,
         one_off: _builtins.bool = ...,
         standalone: Global___Standalone | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "log_driver", b"log_driver", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "disconnect_timeout", b"disconnect_timeout", "log_driver", b"log_driver", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "force_update", b"force_update", "log_driver", b"log_driver", "networks", b"networks", "on_disconnect", b"on_disconnect", "one_off", b"one_off", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "disconnect_timeout", b"disconnect_timeout", "force_update", b"force_update", "log_driver", b"log_driver", "networks", b"networks", "on_disconnect", b"on_disconnect", "one_off", b"one_off", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -55,6 +55,7 @@ class Host:
         self.inbox: deque[dict[str, Task]] = deque()  # assignments on their way
         self.files: frozenset[str] = frozenset()  # the keys of what it was sent, such as secrets
         self.is_cut = False
+        self.silence_s = 0
         self._on_start = on_start
         self._generation = 0
         self.start_daemon({})
@@ -67,6 +68,11 @@ class Host:
         own = tuple(p.container for p in self.processes.values() if p.task.node_id == self.node_id)
         strays = tuple(p.container for p in self.running() if p.task.node_id != self.node_id)
         self._post(events.EngineUp(own, strays))
+        self.measure_silence(self.silence_s)
+
+    def measure_silence(self, silence_s: int) -> None:
+        self.silence_s = silence_s
+        self._post(events.SilenceMeasured(silence_s))
 
     def restart_daemon(self) -> None:
         saved = {key: copy_of(record.task) for key, record in self.core.records.items() if record.assigned}
@@ -126,6 +132,11 @@ class Host:
         if self._answers:
             yield lambda: self._post(self._answers.pop(0))
 
+    def finish_starts(self) -> None:
+        for call in list(self._calls):
+            if isinstance(call, effects.Start):
+                self._carry_out(self._calls.index(call))
+
     def exits(self) -> Iterator[Move]:
         return (partial(self._exit, process) for process in self.running() if process.is_stopping)
 
@@ -140,6 +151,9 @@ class Host:
                     self.reports.add(task_id, status)
                 case effects.Forget(task_id):
                     self.reports.forget(task_id)
+                case effects.KillProcesses(_, container_id):
+                    if (process := self.processes.get(container_id)) and process.runs:
+                        self._exit(process)
                 case effects.StartTimer():
                     pass  # every process ends within its grace period
                 case _:

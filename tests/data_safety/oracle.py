@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Task
+from swarm_worker.core.events import Health
 
 from tests.data_safety.host import IMAGE_WITH_VOLUME, Files, Host, Process, volumes_of
 
@@ -44,6 +45,15 @@ def _slot_of(task: Task) -> tuple[str, int | str]:
 
 def _is_anonymous(task: Task) -> bool:
     return task.spec.container.image.startswith(IMAGE_WITH_VOLUME)
+
+
+def check_alone(task: Task, others: Iterable[Host]) -> None:
+    """A slot that stops on a disconnect never runs on two nodes, unless its old task has been reported as failed."""
+    for host in others:
+        for old in host.running():
+            stops = all(one.spec.on_disconnect == one.spec.ON_DISCONNECT_STOP for one in (old.task, task))
+            if stops and old.task.node_id == host.node_id and old.container.health is not Health.UNHEALTHY:
+                require(_slot_of(old.task) != _slot_of(task), "one writer", f"{_slot_of(task)} runs on {host.name} too")
 
 
 class Oracle:

@@ -147,6 +147,10 @@ class Run:
 
     def failover(self, committed: str) -> None:
         self.world.plan_and_die(int(committed))
+        self.world.unheard_s.clear()
+
+    def silence(self, seconds: str) -> None:
+        self.world.prolong_silences(int(seconds))
 
     def sleep(self) -> None:
         self.world.now_ns += 2 * 86400 * SECOND_NS
@@ -232,6 +236,8 @@ class Run:
                 self.heal(host)
             self.join(host)
             self.activate(host)
+        self._settle()
+        self.silence("3600")  # of the nodes that these machines were before
         self._settle()
         for _ in range(_MAX_REMEDIES):
             self._project.up()

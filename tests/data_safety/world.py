@@ -1,16 +1,18 @@
 """The manager's real core and three machines, with messages that arrive in a random order."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
 from random import Random
 
 from swarm_api.objects_pb2 import Node, NodeDescription, Task
+from swarm_manager.core.orchestrate.disconnects import presume_stopped
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.status import node_left, node_seen
 from swarm_manager.core.state.times import SECOND_NS, ns
 
-from tests.data_safety.host import Host, Move
-from tests.data_safety.oracle import Oracle, require
+from tests.data_safety.host import Host, Move, Process
+from tests.data_safety.oracle import Oracle, check_alone, require
 from tests.unit.core.simulated import FakeWorker, SimulatedCluster
 from tests.unit.manager import stores
 
@@ -33,6 +35,7 @@ class World(SimulatedCluster):
         self.hosts = {name: self.new_host(name) for name in HOSTS}
         self.leader_work: Callable[[], Iterator[Move]] = lambda: iter(())
         self._sent: dict[str, list[Task]] = {}
+        self.unheard_s: Counter[str] = Counter()  # by the present leader, for each node
         self._dispatched = -1
         for host in self.hosts.values():
             self.join(host)
@@ -40,7 +43,11 @@ class World(SimulatedCluster):
     # Machines
 
     def new_host(self, name: str) -> Host:
-        return Host(name, self.oracle.check_start)
+        return Host(name, self._check_start)
+
+    def _check_start(self, host: Host, process: Process) -> None:
+        self.oracle.check_start(host, process)
+        check_alone(process.task, (other for other in self.hosts.values() if other is not host))
 
     def is_connected(self, host: Host) -> bool:
         return not host.is_cut and host.node_id in self.snapshot.nodes
@@ -72,6 +79,8 @@ class World(SimulatedCluster):
     def open_session(self, host: Host) -> None:
         if not self.is_connected(host):
             return
+        host.measure_silence(0)
+        del self.unheard_s[host.node_id]
         host.inbox.clear()
         self._sent.pop(host.node_id, None)
         self.cut_off.discard(host.node_id)
@@ -82,6 +91,18 @@ class World(SimulatedCluster):
         worker.take(self._view.for_node(host.node_id), self._view.differences)
 
     # Time
+
+    def prolong_silences(self, seconds: int) -> None:
+        """Let time pass for the nodes that are out of reach. Their engines finish only the starts that they began."""
+        for host in self.hosts.values():
+            if not self.is_connected(host):
+                host.finish_starts()
+                host.measure_silence(host.silence_s + seconds)
+        self.unheard_s.update(
+            {node_id: seconds for node_id in self.snapshot.tasks_by_node if not self.host_of(node_id)}
+        )
+        if changes := presume_stopped(self.snapshot, self.unheard_s.__getitem__, self.now):
+            self.commit(changes)
 
     def advance(self, moves: int) -> bool:
         """Let so many things happen. Return whether all is quiet before that."""

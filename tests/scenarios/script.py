@@ -12,7 +12,7 @@ Commands
            [networks=A,B] [publish=8080:80,:81,host/90:90] [depends=B:healthy[:restart|optional]]
            [labels=K:V] [memory=MIB] [generic=NAME:N] [volume=NAME[:DRIVER]]
            [constraint=EXPR] [affinity=EXPR] [prefer=node.labels.L,...] [strategy=spread|binpack|random]
-           [max-replicas-per-node=N] [rebalance=yes] [on-disconnect=keep|replace]
+           [max-replicas-per-node=N] [rebalance=yes] [on-disconnect=keep|replace|stop]
            [order=start-first] [parallelism=N] [delay=S] [monitor=S] [on-failure=pause|continue|rollback]
            [max-failure-ratio=R] [update-canary=N|P%]
            [restart=any|on-failure|none] [restart-delay=S] [max-attempts=N] [window=S]

@@ -54,6 +54,18 @@ def has_tcp_listener(pid: int) -> bool:
     return any(line.split()[3] == listening for table in tables for line in table.read_text().splitlines())
 
 
+def container_processes(container_id: str) -> list[int]:
+    """Return the processes in a container's control group, and in the groups below it."""
+    if not re.fullmatch(r"[0-9a-f]{64}", container_id):  # a shorter text may be part of any group's name
+        return []
+    found = []
+    for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal()):
+        with suppress(OSError):
+            if is_in_container(pid, container_id):
+                found.append(pid)
+    return found
+
+
 def is_in_container(pid: int, container_id: str) -> bool:
     """Whether a process is the container's: in another pid namespace than the engine's, its id means another one."""
     return container_id in Path(f"/proc/{pid}/cgroup").read_text()

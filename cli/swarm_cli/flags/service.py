@@ -79,7 +79,12 @@ def shared_options(command: _Command) -> _Command:
         option(
             "--on-disconnect",
             type=enum_choice(TaskSpec.OnDisconnect),
-            help="Replace the tasks of an unreachable node, or keep them until it returns.",
+            help="Replace the tasks of an unreachable node, keep them until it returns, or have it stop them first.",
+        ),
+        option(
+            "--disconnect-timeout",
+            type=DURATION,
+            help="With '--on-disconnect stop': time until an unreachable node has stopped the tasks. Default: 1m.",
         ),
         option(
             "--platform", multiple=True, type=PLATFORM, metavar="OS/ARCH", help="Run only on nodes with this platform."

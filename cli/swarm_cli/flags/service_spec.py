@@ -216,6 +216,10 @@ def _apply_placement(spec: ServiceSpec, flags: Flags) -> None:
         placement.platforms.extend(flags["platform"])
     if flags.get("on_disconnect") is not None:
         spec.task.on_disconnect = from_label(TaskSpec.OnDisconnect, flags["on_disconnect"])
+        if spec.task.on_disconnect != TaskSpec.ON_DISCONNECT_STOP:
+            spec.task.ClearField("disconnect_timeout")
+    if flags.get("disconnect_timeout") is not None:
+        spec.task.disconnect_timeout.CopyFrom(flags["disconnect_timeout"])
     if flags.get("rebalance") is not None:
         spec.rebalance = flags["rebalance"]
 

@@ -25,6 +25,7 @@ from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allo
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
+from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.found_data import judge_reports
 from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.lost_data import lost_data
@@ -241,9 +242,12 @@ def _ready_to_place(txn: PlanningTransaction, waiting: Iterable[Task]) -> Iterat
     start_order = StartOrder(txn)
     full: set[str] = set()
     data_waits = DataWaits(txn)
+    disconnect_waits = DisconnectWaits(txn)
     for task in waiting:
         if reason := start_order.reason(task) or data_waits.reason(task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_SERVICES, reason)
+        elif reason := disconnect_waits.reason(task):
+            txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, reason)
         elif reason := lost_data(txn, task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_DATA, reason)
         elif (allocated := allocate_task(txn, task, full)) is not None:

@@ -219,6 +219,10 @@ class DispatcherRpcs:
             if heartbeat.HasField("sent_at"):
                 self._store.clock.compare(node_id, ns(heartbeat.sent_at))
             response = HeartbeatResponse()
+            if heartbeat.confirm:
+                await self._store.read()  # fails on a leader that was deposed and does not know it yet
+                self._sessions.heard(node_id, heartbeat.session_id)
+                response.confirmed = True
             response.period.FromNanoseconds(until_next_ns(self._store.snapshot, int(clock() * 1e9)))
             yield response
 

@@ -1,10 +1,11 @@
-"""Declares silent nodes down."""
+"""Declares silent nodes down, and ends the tasks that such nodes have had to stop."""
 
 import asyncio
 
 import structlog
 
 from swarm_manager.core.cluster.liveness import Verdict
+from swarm_manager.core.orchestrate.disconnects import presume_stopped
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError
@@ -39,8 +40,15 @@ class NodeMonitor:
                 _log.warning("many nodes are silent at once, and get more time", nodes=verdict.crowd)
             crowd = verdict.crowd
             await self._commit(snapshot, verdict, term)
+            await self._end_stopped_tasks(self._store.snapshot, term)
             wait_s = min(until_next(_POLL_INTERVAL_S), verdict.next_in_s)
             wait_s = max(wait_s, _MIN_INTERVAL_PER_NODE_S * len(snapshot.nodes))
+
+    async def _end_stopped_tasks(self, snapshot: Snapshot, term: int) -> None:
+        stopped = presume_stopped(snapshot, self._sessions.unheard_s, self._store.clock.read().now)
+        # One entry for each check: a node may return while it is committed.
+        if changes := next(iter(split_changes(stopped)), None):
+            await self._store.propose(change_set(changes), term)
 
     async def _commit(self, snapshot: Snapshot, verdict: Verdict, term: int) -> None:
         for changes in split_changes(verdict.changes):

@@ -21,6 +21,7 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
@@ -341,6 +342,10 @@ def _awaited_release(restore: BackupRestore, view: View) -> str:
     """Say who may still have the data. Without a record no task can be stopped, and the node refuses while one runs."""
     if not view.node_is_gone(restore.source_node_id) and not is_up(view, restore.source_node_id):
         return f"Waiting for {restore.source_node_name} to connect, or to count as down."
+    if view.node_is_gone(restore.source_node_id):
+        cut_off = tasks_with(view, restore.volume, restore.source_node_id)
+        if any(stops_on_disconnect(task.spec) for task in cut_off):
+            return f"Waiting until {restore.source_node_name} has had the time to stop its tasks."
     names = (restore.volume, *restore.companions) if stops_tasks(restore) else ()
     for name in names:
         volume = view.named(VOLUME, name)

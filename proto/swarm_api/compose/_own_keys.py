@@ -24,6 +24,7 @@ HOMES = {
     "x-allow-overlap": _UPDATE,
     "x-backup": Home("on a volume, or on a mount next to its 'target'", ("volumes.*", "services.*.volumes.*")),
     "x-canary": _UPDATE,
+    "x-disconnect-timeout": _DEPLOY,
     "x-force-port": _PORT,
     "x-local": _PORT,
     "x-max-concurrent": _DEPLOY,

@@ -44,6 +44,8 @@ def apply_deploy(spec: ServiceSpec, service: Section) -> None:
     spec.rebalance = bool(deploy.take("x-rebalance", False))
     policy = deploy.parse("x-on-disconnect", _choice(TaskSpec.OnDisconnect, "policy"))
     spec.task.on_disconnect = policy or TaskSpec.ON_DISCONNECT_REPLACE
+    if (timeout := deploy.parse("x-disconnect-timeout", lambda value: parse_duration(str(value)))) is not None:
+        spec.task.disconnect_timeout.CopyFrom(timeout)
     if "x-max-concurrent" in deploy:
         deploy.warnings.add((*deploy.position, "x-max-concurrent"), "has no effect without 'mode: replicated-job'.")
     deploy.finish()

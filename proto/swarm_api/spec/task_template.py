@@ -1,6 +1,7 @@
 """The fields of a task's spec that its container depends on: a change to them replaces running tasks."""
 
 from swarm_api.naming import VERSION_SEPARATOR
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import without_inherited
 
@@ -25,6 +26,8 @@ def _without_management(spec: TaskSpec) -> TaskSpec:
     kept = without_inherited(spec)
     for name in _MANAGEMENT_FIELDS:
         kept.ClearField(name)  # type: ignore[arg-type]  # they are fields of a TaskSpec
+    if stops_on_disconnect(spec):  # the node acts on this value, and knows only the spec that the task began with
+        kept.on_disconnect = spec.on_disconnect
     return kept
 
 
@@ -36,5 +39,7 @@ def merge_container_fields(spec: TaskSpec, other: TaskSpec) -> TaskSpec:
     for field in TaskSpec.DESCRIPTOR.fields:
         if field.name not in _MANAGEMENT_FIELDS:
             management.ClearField(field.name)  # type: ignore[arg-type]  # they are fields of a TaskSpec
+    if stops_on_disconnect(spec) or stops_on_disconnect(other):
+        management.on_disconnect = other.on_disconnect
     merged.MergeFrom(management)
     return merged

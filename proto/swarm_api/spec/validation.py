@@ -30,6 +30,7 @@ from swarm_api.images.image_names import is_registry
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
+from swarm_api.spec._disconnect import disconnect_problems
 from swarm_api.spec._recreation import recreation_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec.backups import default_backup_problems, service_backup_problems
@@ -137,8 +138,7 @@ def _restart(task: TaskSpec) -> Iterator[str]:
     yield from duration_problems("task.restart", delay=task.restart.delay, window=task.restart.window)
     if task.restart.condition not in RestartPolicy.Condition.values():
         yield "task.restart.condition must be any, on-failure or none."
-    if task.on_disconnect not in TaskSpec.OnDisconnect.values():
-        yield "task.on_disconnect must be replace or keep."
+    yield from disconnect_problems(task)
 
 
 def _service_networks(spec: ServiceSpec) -> Iterator[str]:

@@ -42,6 +42,7 @@ NAMES = {
     "task.container.stop_signal": ("--stop-signal", "stop_signal"),
     "task.container.ulimits": ("--ulimit", "ulimits"),
     "task.container.user": ("--user", "user"),
+    "task.disconnect_timeout": ("--disconnect-timeout", "deploy.x-disconnect-timeout"),
     "task.on_disconnect": ("--on-disconnect", "deploy.x-on-disconnect"),
     "task.placement.affinities": ("--affinity", "deploy.placement.x-affinities"),
     "task.placement.constraints": ("--constraint", "deploy.placement.constraints"),

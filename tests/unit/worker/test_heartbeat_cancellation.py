@@ -22,7 +22,9 @@ async def test_it_leaves_no_error_that_no_one_retrieves() -> None:
         raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata())
 
     stub = Mock(Heartbeat=lambda: Mock(write=AsyncMock(), read=read))
-    heartbeats = Heartbeats(ChannelPool(Mock()), "leader", "session", tuple, AssignmentSet(), asyncio.Event())
+    heartbeats = Heartbeats(
+        ChannelPool(Mock()), "leader", "session", tuple, AssignmentSet(), asyncio.Event(), Mock(is_needed=bool)
+    )
     running = asyncio.create_task(heartbeats.run(stub, 0.001))
     await until(lambda: bool(readers))
     running.cancel()

@@ -57,6 +57,14 @@ class Signal:
 
 
 @dataclass(frozen=True, slots=True)
+class KillProcesses:
+    """Kill all processes in the container's control group, without the engine."""
+
+    task_id: str
+    container_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class RunHooks:
     """Run commands in the container, one after the other, until one fails. Answer: HooksEnded."""
 
@@ -112,4 +120,4 @@ class Resync:
 
 
 EngineEffect = Identify | Prepare | Start | Inspect | Reconfigure | RunHooks | Signal | Remove
-Effect = EngineEffect | Report | StartTimer | AwaitNodes | Forget | Resync
+Effect = EngineEffect | Report | StartTimer | AwaitNodes | KillProcesses | Forget | Resync

@@ -105,6 +105,13 @@ class NetworksApplied:
 
 
 @dataclass(frozen=True, slots=True)
+class SilenceMeasured:
+    """The node sent its last confirmed heartbeat so long ago; infinite if there was none since the machine booted."""
+
+    silence_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class ListingBegan:
     """The engine is about to list its containers: the list may not show the steps that are done from here on."""
 
@@ -286,6 +293,7 @@ class ImagePortFound:
 Event = (
     TasksAssigned
     | NetworksApplied
+    | SilenceMeasured
     | ListingBegan
     | EngineUp
     | EngineDown

@@ -14,6 +14,7 @@ from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import events, standalone
+from swarm_worker.core.disconnect import enforce_timeout, needs_leader
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.one_writer import strays_in_the_way
@@ -35,6 +36,7 @@ class Machine:
         self._handlers: dict[type, Callable[[Any], list[Effect]]] = {
             events.TasksAssigned: self._on_assigned,
             events.NetworksApplied: self._on_networks,
+            events.SilenceMeasured: self._on_silence,
             events.ListingBegan: self._on_listing,
             events.EngineUp: self._on_engine_up,
             events.EngineDown: self._on_engine_down,
@@ -125,6 +127,9 @@ class Machine:
         state = max(status.state, TaskState.TASK_STATE_ASSIGNED)
         record = TaskRecord(task, state, status.message, status.err, status.unhealthy, network_generation=generation)
         record.interrupted = status.interrupted
+        record.disconnected = status.disconnected
+        if needs_leader(record):
+            record.unlisted_container_id = status.container.container_id
         record.unready = status.unready
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
@@ -133,6 +138,13 @@ class Machine:
         if container:
             _reconcile(record, container)
         return record
+
+    def _on_silence(self, event: events.SilenceMeasured) -> list[Effect]:
+        self._context.silence_s = event.silence_s
+        concerned = list(filter(needs_leader, self.records.values()))
+        for record in concerned:
+            enforce_timeout(record, event.silence_s)
+        return self._plan(record.task.id for record in concerned) if concerned else []
 
     def _adopt_orphans(self, generation: int) -> None:
         """Give containers of tasks that are no longer assigned a record: they are shut down like any other."""
@@ -408,6 +420,7 @@ class Machine:
 def _reconcile(record: TaskRecord, container: Container | None) -> None:
     """Take over what the engine says about a task that has no step under way."""
     record.awaits_listing = False
+    record.unlisted_container_id = ""
     known = record.container
     if container is None:
         record.container = None

@@ -27,6 +27,7 @@ Theory of operation
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.spec.networks import uses_host_network
@@ -34,6 +35,7 @@ from swarm_api.states import UNHEALTHY_IN_0_1
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import standalone
+from swarm_worker.core.disconnect import is_cut_off, record_disconnect
 from swarm_worker.core.effects import AwaitNodes, Inspect, Prepare, Reconfigure, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
@@ -52,6 +54,7 @@ class NodeContext:
 
     engine_up: bool = False
     confirmed: bool = False  # a leader has sent the complete set of assignments
+    silence_s: float = inf  # see disconnect.py
     network_generation: int = -1  # of the assignments that the networking has applied
     networking_is_late: bool = False  # it has not applied them yet, but stops wait no more
     ready_networks: frozenset[str] = frozenset()
@@ -68,9 +71,9 @@ def plan(record: TaskRecord, context: NodeContext) -> None:
         if record.current_step is Step.PREPARE and not record.wanted:
             record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped before it ran")
         return
-    if record.wanted and not record.ended:
+    if record.wanted and not record.ended and not record.disconnected:
         _bring_up(record, context)
-    if not record.current_step and (record.ended or not record.wanted):
+    if not record.current_step and (record.ended or record.disconnected or not record.wanted):
         _shut_down(record, context)
 
 
@@ -153,6 +156,8 @@ def _may_start(record: TaskRecord, context: NodeContext) -> bool:
         return False
     if not context.confirmed:
         return False  # the assignment on disk may be from before a reboot
+    if is_cut_off(record, context.silence_s):
+        return False
     if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
         return False  # the firewall does not know its addresses yet, and would drop its first packets
     return record.task.desired_state == TaskState.TASK_STATE_RUNNING and check_data(record)
@@ -235,7 +240,9 @@ def record_exit(record: TaskRecord, container: Container) -> None:
 
     Many programs exit with 0 when they get a signal to stop.  They have not finished their work, so the task failed.
     """
-    if record.stop is not Stop.NOT_REQUESTED or not record.wanted:
+    if record.disconnected:
+        record_disconnect(record)
+    elif record.stop is not Stop.NOT_REQUESTED or not record.wanted:
         record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped")
     elif container.interrupted and not record.ended:
         record.interrupted = True
@@ -265,7 +272,7 @@ def _shut_down(record: TaskRecord, context: NodeContext) -> None:
             record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped before it ran")
     elif container.phase is Phase.RUNNING:
         _stop(record, container, context)
-    else:
+    elif not (record.disconnected and record.awaits_listing):  # a start that got no answer may have succeeded
         record_exit(record, container)
         dropped = not record.assigned or record.task.desired_state == TaskState.TASK_STATE_REMOVE
         never_ran = container.phase is Phase.CREATED
@@ -275,11 +282,12 @@ def _shut_down(record: TaskRecord, context: NodeContext) -> None:
 
 def _stop(record: TaskRecord, container: Container, context: NodeContext) -> None:
     """Begin to stop a running container once the node's networking has taken it out; see the theory above."""
-    unreachable = context.network_generation >= record.network_generation or record.ended
+    is_urgent = record.ended or record.disconnected
+    unreachable = context.network_generation >= record.network_generation or is_urgent
     if record.stop is not Stop.NOT_REQUESTED or record.awaits_listing or not (context.engine_up and unreachable):
         return
     may_get_requests = record.task.networks or uses_host_network(record.task.spec)
-    if may_get_requests and not record.ended and not record.task.run.stopped:
+    if may_get_requests and not is_urgent and not record.task.run.stopped:
         record.stop = Stop.DRAINING
         record.start_timer(DRAIN_S, after_other_nodes=True)
     else:

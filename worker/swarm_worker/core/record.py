@@ -79,6 +79,8 @@ class TaskRecord:
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     interrupted: bool = False  # it failed because its engine or machine stopped
+    disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
+    unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
     image_port: ImagePort = field(default_factory=ImagePort)
     timer: int = 0  # number of the latest one
@@ -182,6 +184,9 @@ class TaskRecord:
         for volume in self.anonymous_volumes.values():
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
         status.interrupted = self.interrupted
+        status.disconnected = self.disconnected
+        if self.unlisted_container_id:
+            status.container.container_id = self.unlisted_container_id
         if self.state in (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING):
             status.roll_call_ns = self.roll_call_ns
         if container := self.container:

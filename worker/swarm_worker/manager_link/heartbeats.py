@@ -26,6 +26,7 @@ from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import SessionError
 from swarm_worker.manager_link.channels import ChannelPool, closed_calls_as_session_errors, session_error
+from swarm_worker.manager_link.contact import LeaderContact, since_boot_s
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 TIMEOUT_PERIODS = 1.4  # heartbeat periods without an answer before another manager is asked
 MIN_TIMEOUT_S = 1.0
 MAX_TIMEOUTS = 20  # in a row, while the other managers name the same leader
+_MAX_CONFIRMED_PERIOD_S = 1.5  # a cluster's long period must not stop tasks that need a leader
 _OVERDUE_S = 1.5  # after a heartbeat was due
 QUERY_TIMEOUT_S = 0.5  # for another manager to say who leads
 
@@ -51,6 +53,7 @@ class Heartbeats:
         managers: Callable[[], tuple[str, ...]],
         assignments: AssignmentSet,
         has_applied: asyncio.Event,
+        contact: LeaderContact,
         load: Callable[[], NodeLoad | None] = lambda: None,
     ) -> None:
         self._pool = pool
@@ -59,6 +62,7 @@ class Heartbeats:
         self._managers = managers
         self._assignments = assignments
         self._has_applied = has_applied
+        self._contact = contact
         self._sent_sequence = 0
         self._sent_busy_tasks: frozenset[str] = frozenset()
         self._load = load
@@ -83,6 +87,8 @@ class Heartbeats:
 
     async def _wait(self, period_s: float) -> None:
         """Return after `period_s`, or when the node has applied more than the leader knows."""
+        if period_s > _MAX_CONFIRMED_PERIOD_S and self._contact.is_needed():
+            period_s = _MAX_CONFIRMED_PERIOD_S
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(period_s):
                 while not self._has_news():
@@ -117,6 +123,8 @@ class Heartbeats:
                 self._sent_busy_tasks = self._assignments.busy_tasks
                 heartbeat.busy_tasks.extend(self._sent_busy_tasks)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
+                heartbeat.confirm = self._contact.is_needed()
+                sent_at_s = since_boot_s()
                 await call.write(heartbeat)
                 answer = await call.read()
         except grpc.aio.AioRpcError as error:
@@ -125,6 +133,8 @@ class Heartbeats:
             reraise_if_cancelled()  # gRPC swallows it until a call's first answer, and no one would retrieve an error
         if not isinstance(answer, HeartbeatResponse):
             raise SessionError(f"the manager at {self._address} accepts no more heartbeats")
+        if answer.confirmed:
+            self._contact.confirm(sent_at_s)
         return answer
 
     def _new_load(self) -> NodeLoad | None:

@@ -37,6 +37,7 @@ from swarm_worker.manager_link.channels import (
     closed_calls_as_session_errors,
     session_error,
 )
+from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.heartbeats import Heartbeats
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
@@ -67,6 +68,7 @@ class TaskAgent(Protocol):
 
     assignments: AssignmentSet
     reports: PendingReports
+    contact: LeaderContact
     start_barrier: Barrier
     drain_barrier: Barrier
     has_applied: asyncio.Event  # `assignments.applied_in` may have grown
@@ -277,6 +279,7 @@ class Session:
             lambda: self._managers,
             agent.assignments,
             agent.has_applied,
+            agent.contact,
             self._load,
         )
         period_s = session.first.heartbeat_period.ToTimedelta().total_seconds()

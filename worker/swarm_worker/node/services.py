@@ -105,6 +105,7 @@ class NodeServices:
             log_drain_problem=lambda: self._log_drain.problem.text,
             on_programmed=lambda items, position: self.proxy.follow(items, position),
             keep_log=self._keep_log,
+            run_dir=config.run_dir,
         )
         self._log_keeper = LogKeeper(runtime, KeptLogs(config.kept_logs_dir), self.agent.assignments, self.agent.record)
         self._log_drain: LogDrainService = LogDrainService(config, node.node_id, self.agent.assignments, self._describe)

@@ -6,9 +6,12 @@ engine's events arrive from a thread of the runtime.  Decisions about tasks are 
 
 import asyncio
 import contextlib
+import os
+import signal
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -20,13 +23,16 @@ from swarm_api.runtime.latencies import Latencies
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 
+from swarm_worker import procfs
 from swarm_worker.core import effects, events
 from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
+from swarm_worker.core.disconnect import needs_leader
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.core.stuck import StuckTasks
 from swarm_worker.manager_link.barrier import Barrier
+from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.net.reconciler import Network, NetworkReconciler, OnProgrammed
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import FileContent, PinCopy, ProvideImage, TaskExecutor, no_copy, only_pull
@@ -63,6 +69,7 @@ class Agent:
         log_drain_problem: Callable[[], str] = str,
         on_programmed: OnProgrammed = lambda *_: None,
         keep_log: Callable[[str], Coroutine[Any, Any, None]] | None = None,
+        run_dir: Path | None = None,
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
@@ -73,6 +80,11 @@ class Agent:
         self.description = NodeDescription()
         self.described = asyncio.Event()
         self._machine = Machine()
+        self.contact = LeaderContact(
+            (run_dir or assignments_file.path.parent) / "last-heartbeat",
+            is_needed=lambda: any(map(needs_leader, self._machine.records.values())),
+            on_silence=lambda silence_s: self.post(events.SilenceMeasured(silence_s)),
+        )
         self._runtime = runtime
         self._assignments_file = assignments_file
         self._node_id = node_id
@@ -155,6 +167,8 @@ class Agent:
                 group.create_task(self._save_loop(), name="save")
                 group.create_task(self._describe_loop(), name="describe")
                 group.create_task(self._report_stuck_tasks(), name="stuck")
+                group.create_task(self.contact.check_regularly(), name="silence")
+                group.create_task(self.contact.keep_saved(), name="save-contact")
         finally:
             self._runtime.close()
             for task in self._background:
@@ -230,6 +244,7 @@ class Agent:
             self._spawn(self.describe())
 
     def _post_assignments(self, *, repeat: bool) -> None:
+        self.contact.check()
         current = self.assignments
         self.post(
             events.TasksAssigned(current.tasks(), current.generation, current.confirmed, current.files(), repeat=repeat)
@@ -247,6 +262,8 @@ class Agent:
                 self._timers[task_id] = self._spawn(self._run_timer(effect))
             case effects.AwaitNodes(task_id):
                 self._spawn(self._await_nodes(task_id))
+            case effects.KillProcesses(_, container_id):
+                _kill_processes(container_id)
             case effects.Forget(task_id):
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
@@ -430,6 +447,13 @@ class Agent:
             if record:
                 item.task.status.CopyFrom(record.status())
         return message
+
+
+def _kill_processes(container_id: str) -> None:
+    """Kill a container from the event loop: all threads may be waiting for an engine that hangs."""
+    for pid in procfs.container_processes(container_id):
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, signal.SIGKILL)
 
 
 def _content_of(item: Assignment) -> FileContent:

@@ -1,6 +1,7 @@
 """Keeps one slot running: replaces tasks that ended, were lost or must leave their node."""
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -119,7 +120,7 @@ def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
     if lost and reconciler.restart_of(lost[-1]).condition == RestartPolicy.CONDITION_NONE:
         for task in lost:  # never started again, so it stays as it is while its node may return
-            if task.node_id not in reconciler.txn.nodes:
+            if task.node_id not in reconciler.txn.nodes and not stops_on_disconnect(task.spec):
                 reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
         return
     if len(lost) != 1 or not may_run_on(reconciler, slot, rules, lost[0]):
@@ -219,6 +220,7 @@ def order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueTy
     spec = reconciler.service.spec
     if reconciler.has_local_data or names_an_address(spec.task):
         return UpdateConfig.ORDER_STOP_FIRST
-    if spec.update.order == UpdateConfig.ORDER_START_FIRST or spec.replicated.replicas > 1:
+    may_overlap = spec.replicated.replicas > 1 and not stops_on_disconnect(spec.task)
+    if spec.update.order == UpdateConfig.ORDER_START_FIRST or may_overlap:
         return UpdateConfig.ORDER_START_FIRST
     return UpdateConfig.ORDER_STOP_FIRST

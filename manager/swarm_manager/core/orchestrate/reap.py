@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import (
     Service,
     Task,
 )
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.networks import ipv4_config
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import (
@@ -174,6 +175,8 @@ def _is_deletable(task: Task) -> bool:
 def _orphan_if_unreachable(txn: PlanningTransaction, task: Task) -> Task:
     """The task, ORPHANED if it should stop and its node was removed or has been down for too long."""
     if not is_live(task) or not is_assigned(task) or task.desired_state <= TASK_STATE_RUNNING:
+        return task
+    if stops_on_disconnect(task.spec):  # it holds its successors back until `disconnects` ends it
         return task
     node = txn.nodes.get(task.node_id)
     if node is None:

@@ -15,7 +15,6 @@ from swarm_manager.core.orchestrate.task_template import or_superseded, outdated
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.volumes import has_local_data
-from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import ns, timestamp
 
@@ -237,19 +236,14 @@ class ServiceReconciler:
     def may_run(self, slot: Slot, task: Task) -> bool:
         """Whether the task may start now: its delay has passed, and no other task of its slot is still stopping.
 
-        Tasks on nodes that are down or removed do not count: no one can stop them now.
+        Tasks on nodes that are down or removed count only if they stop on a disconnect: no one can stop the others.
         """
         if self.must_wait(ns(task.start_after)):
             return False
         return not any(self._is_stopping(other) for other in slot.tasks.values() if other.id != task.id)
 
     def _is_stopping(self, task: Task) -> bool:
-        return (
-            task.desired_state > TASK_STATE_RUNNING
-            and is_live(task)
-            and is_assigned(task)
-            and not self.txn.node_is_gone(task.node_id)
-        )
+        return task.desired_state > TASK_STATE_RUNNING and self.txn.is_end_awaited(task)
 
 
 def restart_policy(service: Service) -> RestartPolicy:

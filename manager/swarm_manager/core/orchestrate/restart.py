@@ -49,6 +49,8 @@ def restart_decision(
     """Apply the policy to a task of the slot that ended."""
     if not ended.slot and ended.status.state == TASK_STATE_FAILED and ended.status.roll_call_ns < ended.roll_call_ns:
         return RestartDecision(replace=True, not_before_ns=0)  # it did not outlive an outage
+    if ended.status.disconnected and not ended.of_job:  # a job may not be safe to repeat: its policy says
+        return RestartDecision(replace=True, not_before_ns=0)
     if ended.status.interrupted:
         return RestartDecision(replace=_condition_met(ended, policy), not_before_ns=0)
     attempts = _attempts(slot, policy, is_outdated)

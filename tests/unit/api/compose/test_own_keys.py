@@ -22,6 +22,7 @@ KEYS = {
     "x-allow-overlap": (UPDATE, "true"),
     "x-backup": (MOUNT, "true"),
     "x-canary": (UPDATE, "1"),
+    "x-disconnect-timeout": ("deploy: {x-on-disconnect: stop, %s}", "30s"),
     "x-force-port": (PORT, "true"),
     "x-local": (PORT, "only"),
     "x-max-concurrent": (JOB, "1"),

@@ -62,7 +62,7 @@ def test_for_a_sidecar_it_advises_a_command_that_works(shop_in):
 
 def test_each_part_of_a_task_was_considered():
     """For a new field, decide in `one_off_spec` whether the command's task has it too."""
-    kept = {"resources", "placement", "log_driver", "force_update", "on_disconnect"}
+    kept = {"resources", "placement", "log_driver", "force_update", "on_disconnect", "disconnect_timeout"}
     changed = {"container", "restart", "networks", "one_off", "standalone"}
     assert set(TaskSpec.DESCRIPTOR.fields_by_name) == kept | changed
     assert set(NetworkAttachmentConfig.DESCRIPTOR.fields_by_name) == {"target", "aliases", "addresses"}

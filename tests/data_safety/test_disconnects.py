@@ -1,0 +1,57 @@
+"""A service that stops on a disconnect never runs twice, and always runs again."""
+
+from random import Random
+
+import pytest
+
+from tests.data_safety.run import Run, parse, play, seeded_run
+from tests.data_safety.world import HOSTS
+
+DEPLOY = "deploy db none 1 on_disconnect=stop"
+STEPS = (
+    *("cut {host}", "silence 20", "silence 50") * 2,
+    *("heal {host}", "reboot {host}", "restart-daemon {host}", "drain {host}", "node-rm {host}", "failover 1"),
+    *("scale db {count}", "stop; start", "down; up", "rollback", "deploy db {volume} {mode} on_disconnect=stop"),
+)
+
+
+def places(run: Run, steps: str) -> list[str]:
+    """Take the steps, and return the machine of each container that runs then."""
+    for step in parse(steps):
+        run.take(step)
+    return [host.name for host in run.world.hosts.values() for _ in host.running()]
+
+
+@pytest.mark.parametrize("seed", range(15))
+def test_random_sequences(seed: int) -> None:
+    random = Random(seed)
+    choices = {"host": ("n1", *HOSTS), "count": "012", "volume": ("none", "a"), "mode": ("1", "2", "global")}
+    steps = [
+        step.format(**{key: random.choice(words) for key, words in choices.items()}) + random.choice(("", " +1", " +9"))
+        for step in (STEPS[-1], *random.choices(STEPS, k=10))
+    ]
+    play(parse("; ".join(steps)), seed)
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    ["sleep", "drain n1", "node-rm n1", "scale db 0; scale db 1", "down; up", "deploy db none 1 on_disconnect=replace"],
+)
+def test_nothing_shortens_the_wait(meanwhile: str) -> None:
+    with seeded_run(0) as run:
+        assert places(run, f"{DEPLOY}; cut n1; {meanwhile}; silence 40") == ["n1"]
+        assert places(run, "silence 20") == []
+        (successor,) = places(run, "silence 5")
+        assert places(run, "heal n1") == [successor]
+
+
+def test_a_task_from_before_the_key_is_not_presumed_to_stop() -> None:
+    with seeded_run(0) as run:
+        assert places(run, f"deploy db none 1 on_disconnect=keep; cut n1; {DEPLOY}; silence 600") == ["n1"]
+        assert len(places(run, "heal n1")) == 1
+
+
+def test_a_short_outage_stops_nothing() -> None:
+    with seeded_run(0) as run:
+        assert places(run, f"{DEPLOY}; cut n1; silence 40; restart-daemon n1; heal n1") == ["n1"]
+        assert len(run.world.snapshot.tasks) == 1
