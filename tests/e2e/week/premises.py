@@ -56,7 +56,7 @@ class Premises:
     def powered(self) -> list[Host]:
         return [host for host in self.hosts if host.powered()]
 
-    def started(self, service: str) -> list[Container]:
+    def started(self, service: str, stack: str = "shop") -> list[Container]:
         """Return the service's containers that run or have run."""
         return [
             Container(
@@ -67,12 +67,12 @@ class Premises:
                 is_ready=listed["State"] == "running" and not listed["Status"].endswith(("starting)", "(unhealthy)")),
             )
             for host in self.powered()
-            for listed in host.engine.containers(everything=True, label=f"swarm.service.name=shop_{service}")
+            for listed in host.engine.containers(everything=True, label=f"swarm.service.name={stack}_{service}")
             if listed["State"] in ("running", "exited")
         ]
 
-    def ready(self, service: str) -> list[Container]:
-        return [container for container in self.started(service) if container.is_ready]
+    def ready(self, service: str, stack: str = "shop") -> list[Container]:
+        return [container for container in self.started(service, stack) if container.is_ready]
 
     def only(self, service: str) -> Container:
         """Wait for the one container of a service that has data."""
