@@ -28,6 +28,7 @@ Commands
     broken IMAGE [rejected|ok]           containers of the image fail when they start; ok: they start again
     stuck IMAGE                          containers of the image start, but do not become healthy
     end NAME.SLOT [complete]             the container fails, or completes
+    unready NAME.SLOT | ready NAME.SLOT  its newest task fails, or passes, the check of `readiness=yes`
     complete NAME                        all running containers complete
     plan                                 the leader plans once
     step                                 every worker takes one step
@@ -199,6 +200,14 @@ class Stage:
         task = next(t for t in runs if slot in (str(t.slot), t.node_id))
         self.cluster.end_task(task, from_label(TaskState, {"failed": "FAILED", "complete": "COMPLETE"}[how]))
 
+    def ready(self, name: str, *, is_ready: bool = True) -> None:
+        service, _, slot = name.rpartition(".")
+        in_slot = (task for task in self.cluster.wanted(service) if str(task.slot) == slot)
+        self.cluster.set_ready(max(in_slot, key=lambda task: task.spec_version.index), is_ready=is_ready)
+
+    def unready(self, name: str) -> None:
+        self.ready(name, is_ready=False)
+
     def complete(self, name: str) -> None:
         for task in self.cluster.running(name):
             self.cluster.end_task(task, TaskState.TASK_STATE_COMPLETE)
@@ -302,6 +311,7 @@ def _is_yes(text: str) -> bool:
 #: Options that set one field: its path in the spec, and how to convert the value.
 _FIELDS: dict[str, tuple[str, Callable[[str], object]]] = {
     "image": ("task.container.image", str),
+    "readiness": ("task.container.healthcheck.readiness", _is_yes),
     "rebalance": ("rebalance", _is_yes),
     "on_disconnect": ("task.on_disconnect", partial(from_label, TaskSpec.OnDisconnect)),
     "strategy": ("task.placement.strategy", partial(from_label, Placement.Strategy)),

@@ -21,7 +21,7 @@ from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_de
 from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.schedule.network_faults import should_move
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import is_healthy, is_live
 from swarm_manager.core.state.times import ns
 
 _ENDED_BY_ITSELF = frozenset({TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED})
@@ -106,7 +106,7 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
     if not wanted:
         return
     newest = wanted[-1]
-    if newest.status.state == TASK_STATE_RUNNING:
+    if is_healthy(newest):
         for old in wanted[:-1]:
             reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     for task in slot.wanted():

@@ -15,6 +15,7 @@ from swarm_manager.core.orchestrate.task_template import or_superseded, outdated
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.volumes import has_local_data
+from swarm_manager.core.state.objects import is_healthy
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import ns, timestamp
 
@@ -155,7 +156,7 @@ class ServiceReconciler:
 
     def is_running(self, task: Task) -> bool:
         """Whether the task runs on a node that is up; on one that is down it only keeps its last state."""
-        return task.status.state == TASK_STATE_RUNNING and not self.txn.node_is_gone(task.node_id)
+        return is_healthy(task) and not self.txn.node_is_gone(task.node_id)
 
     # Operations
 
