@@ -154,7 +154,7 @@ class Judge:
             is_whole = len(ready) == specs[service_id]["replicated"]["replicas"]
             is_held_up = service == "web" and self._shop.is_web_held_up
             assert (progress["verdict"] == "converged") == (is_whole and not is_held_up), said
-        routes = self._swarm.ask("route", "ls")["routes"]
+        routes = [route for route in self._swarm.ask("route", "ls")["routes"] if route["stack"] == "shop"]
         tasks = {container.task_id for container in self._premises.ready("web")}
         assert len(routes) == 2, routes
         for route in routes:
