@@ -108,7 +108,7 @@ async def _serve(settings: Config) -> None:
     from swarm_worker.doctor.catalogue import refuse_unfit
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
-    from swarm_worker.node.systemd import Notifier
+    from swarm_worker.node.systemd import Notifier, is_shutting_down
 
     notifier = Notifier()
     faulthandler.enable()  # the SIGABRT of systemd's watchdog then logs where each thread hangs
@@ -126,9 +126,12 @@ async def _serve(settings: Config) -> None:
     gc.enable()
     await stopping.wait()
     following.cancel()
-    log.info("stopping; containers keep running")
+    with_machine = await asyncio.to_thread(is_shutting_down, if_unanswered=False)  # a doubt must not stop containers
+    log.info("stopping with the machine" if with_machine else "stopping; containers keep running")
     await server.stop(0.5)
-    if node.services:
+    if node.services and with_machine:
+        await node.services.end_with_machine(notifier.ask_for_time)
+    elif node.services:
         await node.services.announce_restart()
     await node.stop()
     notifying.cancel()

@@ -5,6 +5,8 @@ from swarm_api.defaults import MAINTENANCE_GRACE_S, RESTART_GRACE_S
 from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.cluster import absence
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.status import node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -60,6 +62,21 @@ def test_after_a_reboot_a_node_in_maintenance_has_its_own_tasks_and_no_others(cl
     cluster.update("web", replicas=4)
     cluster.run(60)
     assert (cluster.nodes_of("web"), cluster.nodes_of("agent")) == (["n1", "n1", "n1", "n2"], ["n1", "n2"])
+
+
+@pytest.mark.parametrize(("in_maintenance", "places"), [(False, ["n1", "n1"]), (True, ["n1", "n2"])])
+def test_a_node_that_shuts_down_gets_replacements_only_in_maintenance(
+    cluster: SimulatedCluster, in_maintenance: bool, places: list[str]
+) -> None:
+    if in_maintenance:
+        cluster.set_availability("n2", NODE_AVAILABILITY_MAINTENANCE)
+    description = copy_of(cluster.snapshot.nodes["n2"]).description
+    description.shutting_down = True
+    cluster.commit(node_seen(cluster.snapshot, "n2", description, "", cluster.now))
+    (task,) = cluster.snapshot.tasks_on_node("n2").values()
+    cluster.end_task(task)
+    cluster.run(60)
+    assert cluster.nodes_of("web") == places
 
 
 def test_tasks_stop_waiting_at_the_end_of_the_grace_period(cluster: SimulatedCluster) -> None:

@@ -290,6 +290,13 @@ class ImagePortFound:
     port: ImagePort
 
 
+@dataclass(frozen=True, slots=True)
+class MachineShutsDown:
+    """The machine is about to reboot or power off. This comes twice: before and after traffic has left its tasks."""
+
+    is_drained: bool
+
+
 Event = (
     TasksAssigned
     | NetworksApplied
@@ -297,6 +304,7 @@ Event = (
     | ListingBegan
     | EngineUp
     | EngineDown
+    | MachineShutsDown
     | StepDone
     | DataFound
     | StepRefused

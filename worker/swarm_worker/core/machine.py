@@ -40,6 +40,7 @@ class Machine:
             events.ListingBegan: self._on_listing,
             events.EngineUp: self._on_engine_up,
             events.EngineDown: self._on_engine_down,
+            events.MachineShutsDown: self._on_shutdown,
             events.StepDone: self._on_done,
             events.DataFound: self._on_data,
             events.StepRefused: self._on_refused,
@@ -191,6 +192,10 @@ class Machine:
         self._context.engine_up = False
         return self._plan(list(self.records))
 
+    def _on_shutdown(self, event: events.MachineShutsDown) -> list[Effect]:
+        self._context.shutdown = event
+        return self._plan(list(self.records))
+
     def _tasks_with_a_step(self) -> set[str]:
         return {task_id for task_id, record in self.records.items() if record.current_step}
 
@@ -334,7 +339,7 @@ class Machine:
             return []
         if not event.before_stop:
             record.post_start = PostStart.ENDED
-            if event.error and record.wanted:
+            if event.error and record.wanted and not record.ends_with_machine:
                 record.advance(TaskState.TASK_STATE_FAILED, "failed", f"post_start: {event.error}")
         elif record.stop is Stop.IN_HOOKS:
             send_stop_signal(record, record.container)

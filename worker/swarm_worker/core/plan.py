@@ -19,6 +19,9 @@ Theory of operation
     task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
     (docs/internals/design.md#starts-and-stops).
 
+    While the machine shuts down, nothing starts.  Running tasks are first reported as ending, which withdraws their
+    traffic, and then stopped.  They count as interrupted, as after a power loss.
+
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
@@ -37,7 +40,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_worker.core import standalone
 from swarm_worker.core.disconnect import is_cut_off, record_disconnect
 from swarm_worker.core.effects import AwaitNodes, Inspect, Prepare, Reconfigure, Remove, RunHooks, Signal, Start
-from swarm_worker.core.events import Container, Health, Phase, Step
+from swarm_worker.core.events import Container, Health, MachineShutsDown, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
@@ -53,6 +56,7 @@ class NodeContext:
     """What all tasks share."""
 
     engine_up: bool = False
+    shutdown: MachineShutsDown | None = None  # the latest
     confirmed: bool = False  # a leader has sent the complete set of assignments
     silence_s: float = inf  # see disconnect.py
     network_generation: int = -1  # of the assignments that the networking has applied
@@ -71,10 +75,21 @@ def plan(record: TaskRecord, context: NodeContext) -> None:
         if record.current_step is Step.PREPARE and not record.wanted:
             record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped before it ran")
         return
-    if record.wanted and not record.ended and not record.disconnected:
+    needs_inspection = record.follows_runs and record.is_stale
+    if context.shutdown and record.container and record.running and not needs_inspection:
+        _end_with_machine(record, record.container, may_stop=context.shutdown.is_drained and context.engine_up)
+    elif record.wanted and not record.ended and not record.disconnected:
         _bring_up(record, context)
     if not record.current_step and (record.ended or record.disconnected or not record.wanted):
         _shut_down(record, context)
+
+
+def _end_with_machine(record: TaskRecord, container: Container, *, may_stop: bool) -> None:
+    if not record.ends_with_machine:
+        record.ends_with_machine = True
+        record.report()
+    if may_stop and record.stop in (Stop.NOT_REQUESTED, Stop.DRAINING) and not record.awaits_listing:
+        send_stop_signal(record, container)
 
 
 def _bring_up(record: TaskRecord, context: NodeContext) -> None:
@@ -101,7 +116,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
 def _prepare(record: TaskRecord, context: NodeContext) -> None:
     if record.started or record.state >= TaskState.TASK_STATE_STARTING:
         record.advance(TaskState.TASK_STATE_FAILED, "gone", "its container is gone: another program removed it")
-    elif context.confirmed and not record.awaits_listing:
+    elif context.confirmed and not (record.awaits_listing or context.shutdown):
         missing = _missing_requirement(record, context) or wait_for_manager(record)
         record.advance(TaskState.TASK_STATE_PREPARING, missing or "preparing")
         if not missing and check_data(record):
@@ -152,7 +167,7 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
 
 
 def _may_start(record: TaskRecord, context: NodeContext) -> bool:
-    if record.addresses is Addresses.AWAITED or record.awaits_listing:
+    if record.addresses is Addresses.AWAITED or record.awaits_listing or context.shutdown:
         return False
     if not context.confirmed:
         return False  # the assignment on disk may be from before a reboot
@@ -242,6 +257,10 @@ def record_exit(record: TaskRecord, container: Container) -> None:
     """
     if record.disconnected:
         record_disconnect(record)
+    elif record.ends_with_machine and record.wanted and not record.ended:
+        record.interrupted = True
+        reason = f"its machine shut down (exit code {container.exit_code})"
+        record.advance(TaskState.TASK_STATE_FAILED, "interrupted", reason)
     elif record.stop is not Stop.NOT_REQUESTED or not record.wanted:
         record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped")
     elif container.interrupted and not record.ended:

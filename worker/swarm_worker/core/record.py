@@ -74,6 +74,7 @@ class TaskRecord:
     has_user: bool = False  # of a one-off task: its user is connected
     started: bool = False  # a start was requested: there will be no second container
     process_ended: bool = False  # whatever the engine says so far
+    ends_with_machine: bool = False  # it ran when the machine began to shut down
     writes: frozenset[str] = frozenset()  # the `written_data` of its spec, which an ended task is sent without
     found_data: tuple[FoundData, ...] | None = None  # only while the answer to Identify is handled
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
@@ -199,7 +200,7 @@ class TaskRecord:
         if self.state == TaskState.TASK_STATE_RUNNING:
             host = (port for port in self.task.endpoint.ports if port.publish_mode == PortConfig.PUBLISH_MODE_HOST)
             status.host_ports.extend(host)
-            if self.process_ended:
+            if self.process_ended or self.ends_with_machine:
                 status.container.exited = True
         if self.image_port.exposed:
             status.container.image_port.CopyFrom(self.image_port)

@@ -134,6 +134,7 @@ class Session:
         self.reported = asyncio.Event()  # the leader has all reports
         self._is_leaving = False
         self._comes_back = False
+        self.is_shutting_down = False  # the machine; the leader learns it with the next reports
         self.leader = ""
         self.last_error = ""
 
@@ -171,6 +172,10 @@ class Session:
         Gives up after `timeout_s`.
         """
         self._is_leaving, self._comes_back = True, comes_back
+        await self.flush(timeout_s)
+
+    async def flush(self, timeout_s: float) -> None:
+        """Wait until the leader has all reports, for at most `timeout_s`."""
         self.reported.clear()
         self._agent.has_updates.set()
         with contextlib.suppress(TimeoutError):
@@ -222,6 +227,7 @@ class Session:
         """The machine, and whom this node trusts."""
         described = NodeDescription(trusted_ca=self._trusted_ca(), floating_addresses=self._floating_reports())
         described.MergeFrom(self._agent.description)
+        described.shutting_down = self.is_shutting_down
         return described
 
     async def _first_message(self, call: "Call", address: str) -> object:

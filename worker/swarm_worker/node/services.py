@@ -39,9 +39,9 @@ from swarm_worker.node.listener_watch import ListenerWatch
 from swarm_worker.node.manager_command import manager_command
 from swarm_worker.node.readings import NodeReadings
 from swarm_worker.node.route_probes import RouteProbes
+from swarm_worker.node.shutting_down import end_tasks
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
-from swarm_worker.node.systemd import is_shutting_down
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.proxy.sockets import ADMIN_SOCKET
 from swarm_worker.proxy.traffic import Traffic
@@ -336,11 +336,17 @@ class NodeServices:
     # -------------------------------------------------------------------------------------------- leaving
 
     async def announce_restart(self) -> None:
-        """Have the leader keep this node's tasks while the daemon is away, unless they end with the machine."""
-        if self._session_task and not await asyncio.to_thread(is_shutting_down):
+        """Have the leader keep this node's tasks while the daemon is away."""
+        if self._session_task:
             await self._floating.keep_through_restart()
             await self.session.report_leaving(LAST_REPORTS_S, comes_back=True)
             self._session_task.cancel()  # another session would say that the daemon is back
+
+    async def end_with_machine(self, ask_for_time: Callable[[float], None]) -> None:
+        """Give up the floating addresses, stop the tasks, and let the proxy finish its requests."""
+        await self._floating.leave()
+        await end_tasks(self.agent, self.session, ask_for_time)
+        await self.proxy.leave()
 
     async def leave_raft(self, *, may_wait: bool) -> None:
         """Remove this node's manager from Raft. ManagerError says why that is impossible.

@@ -34,6 +34,11 @@ class Notifier:
             await asyncio.sleep(self._watchdog_s / _REPORTS_PER_TIMEOUT)
             self._send(b"WATCHDOG=1")
 
+    def ask_for_time(self, seconds: float) -> None:
+        """Have systemd wait at least this long, from now, before it kills a daemon that is stopping."""
+        if self._address:
+            self._send(b"EXTEND_TIMEOUT_USEC=%d" % (seconds * 1e6))
+
     def _send(self, message: bytes) -> None:
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:

@@ -14,6 +14,7 @@ NOT_READY = "not ready"
 PAUSED = "paused"
 DRAINED = "drained"
 RESTARTING = "restarting"
+SHUTTING_DOWN = "shutting down"
 IN_MAINTENANCE = "in maintenance"  # and otherwise able to take tasks
 NO_ENGINE = "without a usable engine"
 
@@ -83,7 +84,9 @@ def _refusal(node: Node) -> str:
         return NO_ENGINE
     if is_restarting(node):
         return RESTARTING
-    return IN_MAINTENANCE if availability == NodeAvailability.NODE_AVAILABILITY_MAINTENANCE else ""
+    if availability == NodeAvailability.NODE_AVAILABILITY_MAINTENANCE:
+        return IN_MAINTENANCE  # also while it shuts down: the replacements of its tasks wait there
+    return SHUTTING_DOWN if node.description.shutting_down else ""
 
 
 def add_task(load: NodeLoad, task: Task, count: int) -> NodeLoad:
