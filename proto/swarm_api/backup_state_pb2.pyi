@@ -326,6 +326,8 @@ class BackupRun(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     ATTEMPTS_FIELD_NUMBER: _builtins.int
     MOMENT_ID_FIELD_NUMBER: _builtins.int
+    HOLDS_TASKS_FIELD_NUMBER: _builtins.int
+    IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """tells it from others"""
     asked_s: _builtins.int
@@ -336,6 +338,10 @@ class BackupRun(_message.Message):
     """how many leaders have begun it"""
     moment_id: _builtins.str
     """shared by the data that are read while the same tasks rest; empty: there are no others"""
+    holds_tasks: _builtins.bool
+    """disruption budgets have let it stop or pause its tasks, which count as unavailable"""
+    ignores_budget: _builtins.bool
+    """it does not wait for that"""
     @_builtins.property
     def policy(self) -> _specs_pb2.BackupPolicy:
         """with all defaults filled in"""
@@ -349,10 +355,12 @@ class BackupRun(_message.Message):
         service: _builtins.str = ...,
         attempts: _builtins.int = ...,
         moment_id: _builtins.str = ...,
+        holds_tasks: _builtins.bool = ...,
+        ignores_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "attempts", b"attempts", "id", b"id", "moment_id", b"moment_id", "policy", b"policy", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "attempts", b"attempts", "holds_tasks", b"holds_tasks", "id", b"id", "ignores_budget", b"ignores_budget", "moment_id", b"moment_id", "policy", b"policy", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -355,10 +355,13 @@ class RunBackupsRequest(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     """its name; empty: as the policy says"""
     request_id: _builtins.str
     """a repeated request starts nothing"""
+    ignore_budget: _builtins.bool
+    """stop or pause tasks even if that exceeds a disruption budget"""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names, or paths of folders; empty: all with a policy that the caller may update"""
@@ -369,10 +372,11 @@ class RunBackupsRequest(_message.Message):
         volumes: _abc.Iterable[_builtins.str] | None = ...,
         target: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "target", b"target", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ignore_budget", b"ignore_budget", "request_id", b"request_id", "target", b"target", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1865,6 +1865,7 @@ class UpdateServiceRequest(_message.Message):
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
     REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -1878,6 +1879,8 @@ class UpdateServiceRequest(_message.Message):
     """as in DeployStackRequest"""
     refresh_image: _builtins.bool
     """pin the service to what its image's name stands for now, even if the name stays"""
+    ignore_budget: _builtins.bool
+    """of a resume or a restart: stop tasks even if that exceeds a disruption budget"""
     @_builtins.property
     def version(self) -> _types_pb2.Version:
         """meta.version of the service that the change is based on"""
@@ -1917,10 +1920,11 @@ class UpdateServiceRequest(_message.Message):
         await_images: _builtins.bool = ...,
         refresh_image: _builtins.bool = ...,
         registry_login: _specs_pb2.SecretSpec | None = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "registry_login", b"registry_login", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "refresh_image", b"refresh_image", "registry_login", b"registry_login", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "ignore_budget", b"ignore_budget", "refresh_image", b"refresh_image", "registry_login", b"registry_login", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

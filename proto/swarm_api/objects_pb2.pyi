@@ -1282,8 +1282,14 @@ class UpdateStatus(_message.Message):
     COMPLETED_AT_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     RESUMED_AT_FIELD_NUMBER: _builtins.int
+    IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
+    BLOCKED_BY_FIELD_NUMBER: _builtins.int
     state: Global___UpdateStatus.State.ValueType
     message: _builtins.str
+    ignores_budget: _builtins.bool
+    """a user has let this update exceed disruption budgets"""
+    blocked_by: _builtins.str
+    """why a disruption budget holds it up, as a sentence without a full stop"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1300,10 +1306,12 @@ class UpdateStatus(_message.Message):
         completed_at: _timestamp_pb2.Timestamp | None = ...,
         message: _builtins.str = ...,
         resumed_at: _timestamp_pb2.Timestamp | None = ...,
+        ignores_budget: _builtins.bool = ...,
+        blocked_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "resumed_at", b"resumed_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_by", b"blocked_by", "completed_at", b"completed_at", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1526,6 +1534,7 @@ class Service(_message.Message):
     ROLLOUT_FIELD_NUMBER: _builtins.int
     ROUTES_ADD_TO_LABELS_FIELD_NUMBER: _builtins.int
     LABELS_REACH_ALL_STACKS_FIELD_NUMBER: _builtins.int
+    DISRUPTIONS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1539,6 +1548,8 @@ class Service(_message.Message):
     """Its routes add their settings to those from its labels. Routes that are unchanged since 0.3 take only their guards."""
     labels_reach_all_stacks: _builtins.bool
     """A user who may update all services wrote its labels for Traefik, so their guards apply to other stacks too."""
+    disruptions: _builtins.int
+    """Raised by each commit that spends its disruption budget, so that two of them conflict."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1618,10 +1629,11 @@ class Service(_message.Message):
         rollout: Global___Rollout | None = ...,
         routes_add_to_labels: _builtins.bool = ...,
         labels_reach_all_stacks: _builtins.bool = ...,
+        disruptions: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3004,6 +3016,7 @@ class VolumeMove(_message.Message):
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     SOURCE_FINGERPRINT_FIELD_NUMBER: _builtins.int
+    IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for volumes that move together"""
     phase: Global___VolumeMove.Phase.ValueType
@@ -3018,6 +3031,8 @@ class VolumeMove(_message.Message):
     """what holds it up, or why it failed"""
     source_fingerprint: _builtins.str
     """see VolumeCopy; after the tasks stopped"""
+    ignores_budget: _builtins.bool
+    """its tasks stop even if that exceeds a disruption budget"""
     def __init__(
         self,
         *,
@@ -3030,10 +3045,11 @@ class VolumeMove(_message.Message):
         copied_bytes: _builtins.int = ...,
         message: _builtins.str = ...,
         source_fingerprint: _builtins.str = ...,
+        ignores_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "id", b"id", "message", b"message", "phase", b"phase", "size_bytes", b"size_bytes", "source_copy_id", b"source_copy_id", "source_fingerprint", b"source_fingerprint", "source_node_id", b"source_node_id", "target_node_id", b"target_node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "id", b"id", "ignores_budget", b"ignores_budget", "message", b"message", "phase", b"phase", "size_bytes", b"size_bytes", "source_copy_id", b"source_copy_id", "source_fingerprint", b"source_fingerprint", "source_node_id", b"source_node_id", "target_node_id", b"target_node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1073,11 +1073,14 @@ class ServiceSpec(_message.Message):
     ROUTES_FIELD_NUMBER: _builtins.int
     EXPOSED_PORT_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
+    MAX_UNAVAILABLE_FIELD_NUMBER: _builtins.int
     RECREATIONS_FIELD_NUMBER: _builtins.int
     rebalance: _builtins.bool
     """allow a rebalance to move its tasks"""
     exposed_port: _builtins.int
     """of the tasks, for router labels that name none; 0: the managers choose it"""
+    max_unavailable: _builtins.int
+    """Its disruption budget: nothing that can wait makes more slots than this unavailable; 0: it has none."""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
     @_builtins.property
@@ -1127,11 +1130,12 @@ class ServiceSpec(_message.Message):
         routes: _abc.Iterable[_routing_pb2.Route] | None = ...,
         exposed_port: _builtins.int = ...,
         backups: _abc.Iterable[Global___MountBackup] | None = ...,
+        max_unavailable: _builtins.int = ...,
         recreations: _abc.Iterable[Global___MountRecreation] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "recreations", b"recreations", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "max_unavailable", b"max_unavailable", "mode", b"mode", "rebalance", b"rebalance", "recreations", b"recreations", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_mode: _TypeAlias = _typing.Literal["replicated", "global", "replicated_job", "global_job"]  # noqa: Y015
     _WhichOneofArgType_mode: _TypeAlias = _typing.Literal["mode", b"mode"]  # noqa: Y015

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
-from swarm_api.defaults import RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
+from swarm_api.defaults import MAX_REPLICAS, RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.syntax.mounts import parse_mount
@@ -74,6 +74,11 @@ def shared_options(command: _Command) -> _Command:
             "--strategy",
             type=click.Choice([*STRATEGIES, "default"]),
             help="Placement strategy: spread (least loaded node), binpack (fullest node with room) or random.",
+        ),
+        option(
+            "--max-unavailable",
+            type=Number(min=0, max=MAX_REPLICAS),
+            help="Most tasks that updates, drains, moves and backups may leave unavailable; 0 for unlimited.",
         ),
         option("--rebalance/--no-rebalance", default=None, help="Allow 'rebalance' to move the tasks."),
         option(

@@ -220,6 +220,8 @@ def _apply_placement(spec: ServiceSpec, flags: Flags) -> None:
             spec.task.ClearField("disconnect_timeout")
     if flags.get("disconnect_timeout") is not None:
         spec.task.disconnect_timeout.CopyFrom(flags["disconnect_timeout"])
+    if flags.get("max_unavailable") is not None:
+        spec.max_unavailable = flags["max_unavailable"]
     if flags.get("rebalance") is not None:
         spec.rebalance = flags["rebalance"]
 

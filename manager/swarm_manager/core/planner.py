@@ -16,13 +16,16 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.networks import shared_service
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
+from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
@@ -138,6 +141,7 @@ def plan(
         assigned += recreate_lost_replicas(txn, service, _place)
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
+    charge_plan(txn, scope.services)
     _allocate_gateways(txn, scope, assigned)
     leaving = set(filter(covers, snapshot.leaving_networks))
     reap_networks(txn, leaving)
@@ -171,6 +175,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     for object_id in dirty:
         if object_id in view.services or object_id in view.tasks_by_service:
             scope.services |= {object_id} | _dependents(view, object_id) | _stalled_behind(view, object_id)
+            scope.services |= _held_partner(view, object_id)
         elif object_id in view.networks:
             scope.networks.add(object_id)
             scope.services |= view.services_in_network(object_id)
@@ -207,6 +212,15 @@ def _dependents(view: View, service_id: str) -> frozenset[str]:
     if (service := view.services.get(service_id)) is not None:
         found |= view.dependents.get(service.spec.annotations.name, frozenset()) | sidecars_of(view, service)
     return found
+
+
+def _held_partner(view: View, service_id: str) -> set[str]:
+    """Return the partner of a sidecar, whose tasks may wait for the sidecar's budget."""
+    service = view.services.get(service_id)
+    partner = view.named(SERVICE, shared_service(service.spec.task)) if service else None
+    if partner is None or not (has_budget(view, partner) or partner.update_status.blocked_by):
+        return set()
+    return {partner.id} | sidecars_of(view, partner)
 
 
 def _stalled_behind(view: View, service_id: str) -> set[str]:

@@ -28,6 +28,7 @@ HOMES = {
     "x-force-port": _PORT,
     "x-local": _PORT,
     "x-max-concurrent": _DEPLOY,
+    "x-max-unavailable": _DEPLOY,
     "x-on-disconnect": _DEPLOY,
     "x-project-folder": Home("on a mount, next to its 'target'", ("services.*.volumes.*",)),
     "x-rebalance": _DEPLOY,

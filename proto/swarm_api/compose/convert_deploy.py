@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from swarm_api.compose.section import Section, scalar_text, texts, texts_by_key
+from swarm_api.defaults import MAX_REPLICAS
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.crontab import parse_crontab
 from swarm_api.spec.modes import MODES
@@ -41,6 +42,7 @@ def apply_deploy(spec: ServiceSpec, service: Section) -> None:
     for key, config in (("update_config", spec.update), ("rollback_config", spec.rollback)):
         if key in deploy:
             _update(config, deploy.section(key))
+    spec.max_unavailable = deploy.parse("x-max-unavailable", _budget) or 0
     spec.rebalance = bool(deploy.take("x-rebalance", False))
     policy = deploy.parse("x-on-disconnect", _choice(TaskSpec.OnDisconnect, "policy"))
     spec.task.on_disconnect = policy or TaskSpec.ON_DISCONNECT_REPLACE
@@ -54,6 +56,15 @@ def apply_deploy(spec: ServiceSpec, service: Section) -> None:
 def _choice(enum: Any, what: str) -> Callable[[Any], Any]:
     """A parser for the values of an enum."""
     return lambda value: parse_choice(enum, value, what)
+
+
+def _budget(value: object) -> int:
+    tasks = parse_whole(str(value), "number of tasks")
+    if not tasks:
+        raise ValueError("0 would block every update and drain; write 1 or more, or remove the key")
+    if tasks > MAX_REPLICAS:
+        raise ValueError(f"a service has at most {MAX_REPLICAS} tasks")
+    return tasks
 
 
 def _mode(spec: ServiceSpec, service: Section, deploy: Section) -> None:

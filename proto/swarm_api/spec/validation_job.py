@@ -24,6 +24,8 @@ def job_problems(spec: ServiceSpec) -> Iterator[str]:
     for name in ("update", "rollback"):
         if is_job(spec) and spec.HasField(name):
             yield f"The {name} settings have no effect on a job, whose tasks run to completion; remove them."
+    if is_job(spec) and spec.max_unavailable:
+        yield "max_unavailable has no effect on a job, whose tasks run to completion; remove it."
     if spec.HasField("schedule"):
         if not is_job(spec):
             yield "A schedule needs the mode replicated-job or global-job."

@@ -80,6 +80,7 @@ _KEYS = {
     "endpoint.mode": "deploy.endpoint_mode",
     "exposed_port": "expose",
     "global.stopped": "stopped",
+    "max_unavailable": "deploy.x-max-unavailable",
     "rebalance": "deploy.x-rebalance",
     "recreations": "x-recreate-after",
     "replicated.stopped_replicas": "stopped replicas",

@@ -7,6 +7,7 @@ replaces, an update, or a service that depends on its own.
 
 from collections.abc import Iterable
 
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_BACKUP_SERIES,
     OBJECT_KIND_BACKUP_TARGET,
@@ -69,6 +70,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(FREED)
         if event.kind in _OF_BACKUPS and view.unassigned:
             dirty.add(FREED)  # a task that waits for its data names their backup
+        if isinstance(event.old, BackupSeries) and event.old.run.holds_tasks:
+            dirty.add(event.old.spec.node_id)  # its tasks may count as available again
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):
@@ -141,6 +144,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
         return True
     return bool(
         is_job(service.spec)  # a job counts its tasks
+        or service.spec.max_unavailable
         or service.update_status.state not in _NO_UPDATE
         or (service.spec.depends_on and view.unassigned)  # it ends the wait of its fellows
         or (service.spec.recreations and view.unassigned)  # a lost replica waits until the others are ready

@@ -26,6 +26,7 @@ KEYS = {
     "x-force-port": (PORT, "true"),
     "x-local": (PORT, "only"),
     "x-max-concurrent": (JOB, "1"),
+    "x-max-unavailable": ("deploy: {%s}", "1"),
     "x-on-disconnect": ("deploy: {%s}", "replace"),
     "x-project-folder": (MOUNT, "."),
     "x-rebalance": ("deploy: {%s}", "true"),

@@ -1,0 +1,165 @@
+"""The disruption budget: whether tasks may be stopped now, for something that could also wait.
+
+Theory of operation
+    A slot is *unavailable* unless it has a ready task that nothing is about to take away.  Tasks may stop if that
+    leaves at most `max_unavailable` slots of each service unavailable.  A task that is down already, or whose successor
+    is ready, costs nothing.  Sidecars stop with their partners, so their budgets count too.
+
+    Two decisions on one snapshot could spend the same allowance, as they write different objects.  So the commit of a
+    stop also writes the service (`charged`): the second one conflicts, and is decided again.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import count, islice
+
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING
+
+from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.reconciler import SlotKey, created_ns, slot_key
+from swarm_manager.core.orchestrate.sidecars import has_lost_partner, sidecars_of
+from swarm_manager.core.schedule.volumes import has_local_data, local_data, must_release_volume
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+
+_MAX_NAMED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Blocked:
+    """A service that cannot spare the tasks. Its text is a sentence without a full stop."""
+
+    service: Service
+    stopping: int  # how many of its slots would go down
+    unavailable: Mapping[SlotKey, str]  # the other slots that count, as `unavailable` gives them
+
+    def __str__(self) -> str:
+        budget = self.service.spec.max_unavailable
+        causes = list(self.unavailable.values())
+        if len(causes) > _MAX_NAMED:
+            causes[_MAX_NAMED:] = [f"{len(causes)} are unavailable in all"]
+        if self.stopping > 1:
+            causes.append(f"{self.stopping} would stop at once")
+        allowed = f"{budget} unavailable task{'' if budget == 1 else 's'}"
+        return f"The budget of {name_of(self.service)} allows {allowed}, and {', and '.join(causes)}"
+
+
+def blocked(view: View, tasks: Iterable[Task]) -> Blocked | None:
+    """Return what keeps these tasks, of any services, from being stopped together now; None if they may stop."""
+    for service, stopping in _by_budget(view, tasks):
+        serving = {slot_key(task) for task in stopping if not _why_down(view, task)}
+        afterwards = unavailable(view, service, without={task.id for task in stopping})
+        lost = serving & afterwards.keys()
+        if lost and len(afterwards) > service.spec.max_unavailable:
+            return Blocked(service, len(lost), {key: why for key, why in afterwards.items() if key not in lost})
+    return None
+
+
+def unavailable(view: View, service: Service, without: Collection[str] = ()) -> dict[SlotKey, str]:
+    """Return the unavailable slots, each with a clause such as "task 2 is not ready", if the tasks `without` stop."""
+    wanted = sorted(filter(is_wanted, view.tasks_of_service(service.id).values()), key=created_ns)
+    causes: dict[SlotKey, list[str]] = {key: [] for key in _slots(view, service, wanted)}
+    for task in wanted:
+        cause = "is stopping" if task.id in without else _why_taken(view, task) or _why_down(view, task)
+        causes[slot_key(task)].append(cause)
+    return {key: _clause(view, key, of_slot) for key, of_slot in sorted(causes.items()) if all(of_slot)}
+
+
+def charged(view: View, tasks: Iterable[Task]) -> list[Service]:
+    """Return the changed services to commit together with a decision that stops these tasks."""
+    return [_with_disruption(service) for service, _ in _by_budget(view, tasks)]
+
+
+def charge_plan(txn: PlanningTransaction, service_ids: Iterable[str]) -> None:
+    """Charge those of these services of which the plan has made a slot unavailable."""
+    for service in filter(None, map(txn.services.get, sorted(service_ids))):
+        if service.spec.max_unavailable and unavailable(txn, service).keys() - unavailable(txn.base, service).keys():
+            txn.put(SERVICE.number, _with_disruption(service))
+
+
+def has_budget(view: View, service: Service) -> bool:
+    """Say whether a budget has a say in stopping the service's tasks: its own, or that of a sidecar."""
+    sidecars = (view.services[key] for key in sidecars_of(view, service))
+    return any(member.spec.max_unavailable for member in (service, *sidecars))
+
+
+def _with_disruption(service: Service) -> Service:
+    changed = copy_of(service)
+    changed.disruptions += 1
+    return changed
+
+
+def _by_budget(view: View, tasks: Iterable[Task]) -> Iterator[tuple[Service, list[Task]]]:
+    """Yield each service with a budget that would lose tasks, with those tasks."""
+    by_service: dict[str, list[Task]] = {}
+    for task in tasks:
+        service = view.services.get(task.service_id)
+        if service is None or not has_budget(view, service):
+            continue
+        sidecars = (other for other in view.tasks_on_node(task.node_id).values() if other.shares_network_of == task.id)
+        for stopping in (task, *sidecars):
+            by_service.setdefault(stopping.service_id, []).append(stopping)
+    for service in filter(None, map(view.services.get, sorted(by_service))):
+        if service.spec.max_unavailable and not service.pending_delete:
+            yield service, by_service[service.id]
+
+
+def _slots(view: View, service: Service, wanted: Iterable[Task]) -> set[SlotKey]:
+    """Return the slots that should serve, also those that have no task at the moment."""
+    filled = set(map(slot_key, wanted))
+    if service.spec.HasField("global"):
+        tasks = view.tasks_of_service(service.id).values()
+        return filled | {
+            slot_key(task) for task in tasks if slot_key(task) in filled or _is_missed(view, service, task)
+        }
+    empty = ((number, "") for number in count(1) if (number, "") not in filled)
+    return filled.union(islice(empty, max(service.spec.replicated.replicas - len(filled), 0)))
+
+
+def _is_missed(view: View, service: Service, task: Task) -> bool:
+    """Say whether a global service still counts on a former task's node. A drained one counts only for its data."""
+    node = view.nodes.get(task.node_id)
+    if node is None or not NodeRules(service).admit(node):
+        return False
+    return node.spec.availability != NODE_AVAILABILITY_DRAIN or is_live(task) or has_local_data(task.spec)
+
+
+def _why_down(view: View, task: Task) -> str:
+    """Return why the task does not serve, or an empty text."""
+    if not is_live(task) or task.status.container.exited:
+        return "has ended"
+    if not is_assigned(task):
+        return "has no node"
+    if view.node_is_gone(task.node_id):
+        return f"is on node {view.name_of_node(task.node_id)}, which is down"
+    if task.desired_state > TASK_STATE_RUNNING or has_lost_partner(view, task):
+        return "is stopping"
+    if task.status.container.paused:
+        return "is paused"
+    return "" if view.is_known_to_run(task) else "is not ready"
+
+
+def _why_taken(view: View, task: Task) -> str:
+    """Return what may end the task at any moment without asking again, or an empty text."""
+    node = view.nodes.get(task.node_id)
+    if node is None:
+        return ""
+    if node.spec.availability == NODE_AVAILABILITY_MAINTENANCE:
+        return f"is on node {view.name_of_node(node.id)}, which is in maintenance"
+    holding = (series for series in view.backup_series.values() if series.run.holds_tasks)
+    if any(series.spec.node_id == node.id and name_of(series) in local_data(task, node) for series in holding):
+        return "is held for a backup"
+    if must_release_volume(view, task, node):
+        return "is held for work on its data"
+    partner = view.tasks.get(task.shares_network_of)
+    return "" if partner is None else _why_taken(view, partner)
+
+
+def _clause(view: View, key: SlotKey, causes: list[str]) -> str:
+    number, node_id = key
+    place = f"task {number}" if number else f"the task of {view.name_of_node(node_id)}"
+    return f"{place} {causes[0] if causes else 'does not run'}"
