@@ -92,4 +92,6 @@ def note(node: Node, now_s: float | None = None) -> str:
         return f"{state(node)} for {down_for}. {node.status.message}" if since else node.status.message
     if node.description.disk.is_full:
         return "Its disk is full, so it gets no new tasks; 'swarm-cli system df' shows what takes it."
+    if node.reboot.stage > node.reboot.STAGE_DUE and not node.description.engine_error:
+        return "It has its turn in a reboot; if that has stopped, 'swarm-cli cluster reboot' continues it."
     return f"cannot run tasks: {node.description.engine_error}" if node.description.engine_error else ""

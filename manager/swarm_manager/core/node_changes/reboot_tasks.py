@@ -26,7 +26,7 @@ from swarm_manager.core.state.transaction import Transaction
 def ready_tasks(view: View, service_id: str) -> list[Task]:
     """Return the service's tasks that serve."""
     tasks = view.tasks_of_service(service_id).values()
-    return [task for task in tasks if view.is_known_to_run(task) and is_serving(task)]
+    return [task for task in tasks if view.is_ready(task)]
 
 
 def services_on(view: View, node_id: str) -> list[Service]:

@@ -29,6 +29,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.node_changes.reboot_tasks import is_replaced, movable_tasks, ready_tasks, services_on
+from swarm_manager.core.orchestrate.budget import blocked
 from swarm_manager.core.orchestrate.progress import progress, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import slot_key
 from swarm_manager.core.schedule.volume_work import Work, explain, work_on
@@ -101,6 +102,8 @@ def obstacles(view: View, node: Node, request: AdvanceRebootRequest, members: Se
     if stage == NodeReboot.STAGE_WITHDRAWN:
         yield from _moves(view, node)
         yield from _jobs(view, node)
+    if stage in _AVAILABILITY and not request.ignore_budget:
+        yield from _budgets(view, node)
     if stage == NodeReboot.STAGE_BOOTING and not view.node_is_gone(node.id):
         held = (report.address for report in node.description.floating_addresses if report.held)
         yield from (f"Node {node_name(node)} still holds the floating address {address}." for address in held)
@@ -127,6 +130,16 @@ def _quorum(view: View, node: Node, members: Sequence[Health]) -> Iterator[str]:
     away = sorted(view.name_of_node(member.node_id) for member in others if member.unreachable_s)
     if away and len(others) < len(voters) and len(others) - len(away) < quorum_of(len(voters)):
         yield f"The managers have no quorum without {node_name(node)}, because {', '.join(away)} cannot be reached."
+
+
+def _budgets(view: View, node: Node) -> Iterator[str]:
+    """Tasks that have yet to move do not go down with the node, and neither do their sidecars."""
+    moving = set(node.reboot.moving_task_ids)
+    if node.reboot.stage == NodeReboot.STAGE_DUE:
+        moving = {task.id for task in movable_tasks(view, node)}
+    staying = (task for task in _live_tasks(view, node) if moving.isdisjoint((task.id, task.shares_network_of)))
+    if obstacle := blocked(view, staying):
+        yield f"{obstacle}."
 
 
 def _work_on_data(view: View, node: Node) -> Iterator[str]:

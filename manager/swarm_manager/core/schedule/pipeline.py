@@ -30,7 +30,7 @@ from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.schedule.ways_out import way_out
-from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD
+from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.schema1 import waiting_for
@@ -151,7 +151,13 @@ class _Placer:
         if old is None or task.node_id not in ("", old.node_id) or old.status.state == TASK_STATE_REJECTED:
             return None
         info = self._info(old.node_id)
-        return info if info and info.facts.refusal == IN_MAINTENANCE and not info.facts.has_network_faults else None
+        if info is None or info.facts.has_network_faults:
+            return None
+        # A rolling reboot pauses the node first, and a database that crashes meanwhile must not wait for that to end.
+        reboot = self._txn.nodes[info.id].reboot
+        is_before_reboot = info.facts.refusal == PAUSED and reboot.stage == reboot.STAGE_MOVING
+        stays = is_before_reboot and old.service_id not in reboot.moved_service_ids
+        return info if stays or info.facts.refusal == IN_MAINTENANCE else None
 
     def _all(self) -> Iterator[NodeInfo]:
         """Every node; those that are not kept are made on the fly."""
