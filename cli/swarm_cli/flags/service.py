@@ -118,6 +118,11 @@ def shared_options(command: _Command) -> _Command:
         option("--health-retries", type=Number(min=0), help="Consecutive failures needed to report unhealthy."),
         option("--health-start-period", type=DURATION, help="Start period before failed checks count as retries."),
         option("--health-start-interval", type=DURATION, help="Time between running the check in the start period."),
+        option(
+            "--health-readiness/--no-health-readiness",
+            default=None,
+            help="Take traffic away from a task that fails the check, instead of replacing it.",
+        ),
         option("--no-healthcheck", is_flag=True, help="Disable the image's health check."),
         *single_options(),
         option("--log-driver", metavar="DRIVER", help="Logging driver; resets the logging options."),

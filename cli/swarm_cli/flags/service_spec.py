@@ -122,11 +122,15 @@ def _apply_health(spec: ServiceSpec, flags: Flags) -> None:
     container = spec.task.container
     timing = ("interval", "timeout", "start_period", "start_interval")
     given = [name for name in ("cmd", "retries", *timing) if flags.get(f"health_{name}") is not None]
+    readiness = flags.get("health_readiness")
     if flags.get("no_healthcheck"):
-        if given:
+        if given or readiness:
             raise ValueError("--no-healthcheck cannot be combined with other --health flags.")
         container.healthcheck.test[:] = ["NONE"]
+        container.healthcheck.readiness = False
         return
+    if readiness is not None and readiness != container.healthcheck.readiness:
+        container.healthcheck.readiness = readiness
     if flags.get("health_cmd"):
         container.healthcheck.test[:] = ["CMD-SHELL", flags["health_cmd"]]
     elif "cmd" in given or (given and container.healthcheck.test[:1] == ["NONE"]):

@@ -31,6 +31,7 @@ HOMES = {
     "x-max-unavailable": _DEPLOY,
     "x-on-disconnect": _DEPLOY,
     "x-project-folder": Home("on a mount, next to its 'target'", ("services.*.volumes.*",)),
+    "x-readiness": Home("under a service's 'healthcheck'", ("services.*.healthcheck",)),
     "x-rebalance": _DEPLOY,
     "x-recreate-after": Home("on a volume under the top-level 'volumes'", ("volumes.*",)),
     "x-routes": Home("on a service, next to its 'image'", ("services.*",)),

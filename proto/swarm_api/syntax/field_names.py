@@ -26,6 +26,7 @@ NAMES = {
     "task.container.dir": ("--workdir", "working_dir"),
     "task.container.env": ("--env", "environment"),
     "task.container.healthcheck.interval": ("--health-interval", "healthcheck.interval"),
+    "task.container.healthcheck.readiness": ("--health-readiness", "healthcheck.x-readiness"),
     "task.container.healthcheck.start_interval": ("--health-start-interval", "healthcheck.start_interval"),
     "task.container.healthcheck.start_period": ("--health-start-period", "healthcheck.start_period"),
     "task.container.healthcheck.test": ("--health-cmd", "healthcheck.test"),
