@@ -43,6 +43,7 @@ class ReplicaWorld(World):
     def __init__(self) -> None:
         self.homes: dict[int, list[Host]] = {}  # of each slot, the present one last
         self.copies: dict[tuple[Host, str], Files] = {}  # all that the user has not deleted
+        self._awaited: set[int] = set()  # slots that were sent to a new machine, and have not started
         super().__init__()
 
     def new_host(self, name: str) -> Host:
@@ -50,6 +51,7 @@ class ReplicaWorld(World):
 
     def _check_start(self, host: Host, process: Process) -> None:
         slot = process.task.slot
+        self._awaited.discard(slot)
         homes = self.homes.setdefault(slot, [host])
         found = [host.disk[name].rows for name in VOLUMES]
         require(found[0] == found[1], "all or none", f"replica {slot} finds volumes of different ages on {host.name}")
@@ -70,6 +72,8 @@ class ReplicaWorld(World):
         if given_up and given_up != [list(volume.displaced) for volume in self.snapshot.volumes.values()]:
             new = [task for task in self.snapshot.tasks.values() if task.node_id and task.id not in placed]
             require(len(new) == 1, "one at a time", f"{len(new)} tasks are placed as a copy is given up")
+            self._awaited.add(new[0].slot)
+            require(len(self._awaited) == 1, "one at a time", f"the replicas {self._awaited} are empty together")
             sources = [homes[-1] for slot, homes in self.homes.items() if slot != new[0].slot]
             require(any(map(self.is_connected, sources)), "never the last copy", "no machine with the data is up")
         return has_changed

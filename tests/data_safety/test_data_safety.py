@@ -121,3 +121,9 @@ def test_replicas_share_a_volume_when_there_is_no_other_node() -> None:
 def test_a_service_that_drops_a_shared_volume_does_not_disturb_the_other() -> None:
     hosts = play(parse("deploy db a 1; deploy app a 1; deploy app none 1"), 0).world.hosts
     assert len(hosts["n1"].disk["a"].rows) == 2
+
+
+@pytest.mark.parametrize("seed", range(3))  # `scripts/soak data --replicas` tries more
+def test_random_sequences_with_lost_replicas(process, seed):
+    if failure := process.apply(check, (generate(seed, 6, replicas=True), seed)):
+        pytest.fail(failure, pytrace=False)

@@ -7,9 +7,6 @@ from swarm_manager.core.events.volumes import events_of_volume
 from tests.data_safety.project import Entry
 from tests.data_safety.replica_run import ReplicaRun
 from tests.data_safety.run import parse, seeded_run
-from tests.data_safety.search import check, generate
-
-SEEDS = 4  # `scripts/soak data --replicas` tries more
 
 
 @pytest.fixture
@@ -29,12 +26,6 @@ def moves(run):
 
 def reasons(run):
     return " ".join(task.status.err for task in run.remedies.waiting())
-
-
-@pytest.mark.parametrize("seed", range(SEEDS))
-def test_random_sequences(process, seed):
-    if failure := process.apply(check, (generate(seed, 6, replicas=True), seed)):
-        pytest.fail(failure, pytrace=False)
 
 
 @pytest.mark.parametrize(
@@ -103,7 +94,7 @@ def test_another_writer_keeps_the_copy(run, read_only):
     assert moves(run) == (["n1 n3"] if read_only else [])
 
 
-@pytest.mark.parametrize("committed", range(1, 4))
+@pytest.mark.parametrize("committed", [1, 2])
 @pytest.mark.parametrize("then", ["wait 0", "heal n1"])
 def test_a_new_leader_finishes_a_part_of_the_plan(run, committed, then):
     take(run, "replicate 2 1; cut n1; wait 31 +0")

@@ -28,7 +28,6 @@ from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.volume_work import why_held
 from swarm_manager.core.schedule.volumes import local_volumes, needed_copies, records_of, user_of
-from swarm_manager.core.state.objects import is_serving
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, readable_ns, timestamp
@@ -165,7 +164,7 @@ def _wanted(view: View, service: Service) -> list[Task]:
 
 def _ready(view: View, service: Service) -> list[Task]:
     checked = (task for task in _wanted(view, service) if has_health_test(task.spec))
-    return [task for task in checked if view.is_known_to_run(task) and is_serving(task)]
+    return [task for task in checked if view.is_ready(task)]
 
 
 def _writes(view: View, user: str, volume: Volume) -> bool:
