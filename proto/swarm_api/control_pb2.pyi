@@ -658,10 +658,13 @@ class UpdateNodeRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     ACCEPT_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     request_id: _builtins.str
     accept: _builtins.bool
     """let the host name, address and resources that the machine reports now count for placement"""
+    ignore_budget: _builtins.bool
+    """also if a service then has more tasks unavailable than its disruption budget allows"""
     @_builtins.property
     def version(self) -> _types_pb2.Version: ...
     @_builtins.property
@@ -674,10 +677,11 @@ class UpdateNodeRequest(_message.Message):
         spec: _specs_pb2.NodeSpec | None = ...,
         request_id: _builtins.str = ...,
         accept: _builtins.bool = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "id", b"id", "request_id", b"request_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "id", b"id", "ignore_budget", b"ignore_budget", "request_id", b"request_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -710,20 +714,24 @@ class RemoveNodeRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     force: _builtins.bool
     """also when the node is not down"""
     request_id: _builtins.str
+    ignore_budget: _builtins.bool
+    """as in UpdateNodeRequest"""
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         force: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "id", b"id", "request_id", b"request_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "id", b"id", "ignore_budget", b"ignore_budget", "request_id", b"request_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -769,6 +777,7 @@ class PreviewNodeChangesResponse(_message.Message):
     MOVING_TASKS_FIELD_NUMBER: _builtins.int
     STOPPING_TASKS_FIELD_NUMBER: _builtins.int
     QUORUM_WARNINGS_FIELD_NUMBER: _builtins.int
+    BLOCKERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each volume or folder that tasks could no longer reach"""
@@ -793,6 +802,10 @@ class PreviewNodeChangesResponse(_message.Message):
     def quorum_warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each risk that the changes of roles bring to the quorum"""
 
+    @_builtins.property
+    def blockers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each disruption budget that forbids the changes now"""
+
     def __init__(
         self,
         *,
@@ -802,10 +815,11 @@ class PreviewNodeChangesResponse(_message.Message):
         moving_tasks: _abc.Iterable[_builtins.str] | None = ...,
         stopping_tasks: _abc.Iterable[_builtins.str] | None = ...,
         quorum_warnings: _abc.Iterable[_builtins.str] | None = ...,
+        blockers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

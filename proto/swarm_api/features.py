@@ -23,6 +23,8 @@ NEW_FEATURES: dict[str, str] = {
     "InspectImageRequest.history": "The history of an image",
     "Route.conditions": "A route with conditions",
     "Route.all_subdomains": "A route for subdomains of any depth",
+    "UpdateNodeRequest.ignore_budget": "A disruption budget",
+    "RemoveNodeRequest.ignore_budget": "A disruption budget",
     "DownloadImageRequest": "Saving an image",
     "ImportImageRequest": "Importing an image",
     "ReadHealthLogRequest": "Reading the log of a health check",

@@ -549,6 +549,7 @@ class Node(_message.Message):
     WAS_MANAGER_FIELD_NUMBER: _builtins.int
     REPLACEABLE_UNTIL_FIELD_NUMBER: _builtins.int
     FORMER_SPEC_FIELD_NUMBER: _builtins.int
+    FORCED_TASK_IDS_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
@@ -592,6 +593,10 @@ class Node(_message.Message):
         """What it had before such a machine took its name."""
 
     @_builtins.property
+    def forced_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The tasks that its latest update evicts without waiting for their disruption budgets."""
+
+    @_builtins.property
     def reboot(self) -> Global___NodeReboot:
         """set until a rolling reboot has finished with it"""
 
@@ -613,11 +618,12 @@ class Node(_message.Message):
         was_manager: _builtins.bool = ...,
         replaceable_until: _timestamp_pb2.Timestamp | None = ...,
         former_spec: _specs_pb2.NodeSpec | None = ...,
+        forced_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         reboot: Global___NodeReboot | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

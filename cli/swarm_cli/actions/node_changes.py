@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN
 from swarm_cli.actions.permissions import require
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
+from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
@@ -23,6 +24,15 @@ def warn_of(preview: PreviewNodeChangesResponse) -> None:
     """Print what the managers say would be stranded or taken down."""
     for warning in (*preview.stranded, *preview.outages):
         warn(warning)
+
+
+def check_budgets(blockers: Sequence[str], *, ignore_budget: bool) -> None:
+    """Raise CliError if the managers say that disruption budgets forbid a change; only warn if they are ignored."""
+    if blockers and not ignore_budget:
+        cause = " ".join(blockers).removesuffix(".")
+        raise CliError(f"{cause}; try again when the budget allows it, or go ahead with --ignore-budget.")
+    for blocker in blockers:
+        warn(blocker)
 
 
 def show_moves(preview: PreviewNodeChangesResponse) -> None:
@@ -37,7 +47,9 @@ def set_drain(spec: NodeSpec) -> None:
     spec.availability = NODE_AVAILABILITY_DRAIN
 
 
-def drain_nodes(session: Session, names: Sequence[str], wait: Wait, *, moves_volumes: bool | None) -> None:
+def drain_nodes(
+    session: Session, names: Sequence[str], wait: Wait, *, moves_volumes: bool | None, ignore_budget: bool = False
+) -> None:
     """Drain nodes.  If `moves_volumes` is None, a user at a terminal is asked."""
     client = session.client
     if moves_volumes:
@@ -52,11 +64,13 @@ def drain_nodes(session: Session, names: Sequence[str], wait: Wait, *, moves_vol
             require(client, "update", "volume", volume.anonymous.service or name_of(volume))
         for move in preview.moves:  # before the drain, so that a failed move leaves its service running
             move_volumes(session, move.volumes, move.target, move.source, replace(wait, detach=False))
-        warn_of(client.node_changes.preview_edit(names, set_drain))
+        preview = client.node_changes.preview_edit(names, set_drain)
+        warn_of(preview)
     elif preview.moves:
         echo(f"To move the volumes, run 'swarm-cli node drain --move-volumes {' '.join(names)}'.", err=True)
+    check_budgets(preview.blockers, ignore_budget=ignore_budget)  # of all nodes, before the first is drained
     for name in names:
-        client.nodes.edit(name, set_drain)
+        client.nodes.edit(name, set_drain, ignore_budget=ignore_budget)
     for name in names:
         if not wait.detach:
             with goes_on_when_interrupted():

@@ -12,9 +12,11 @@ from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequ
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, PreviewLeaveRequest
 
+from swarm_cli.actions.node_changes import check_budgets
 from swarm_cli.commands.join_token import join_text, read_token, token_options
 from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import CliError, DaemonError
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.web import apply_web, web_options
@@ -234,8 +236,9 @@ def join(
     is_flag=True,
     help="Leave even if the quorum is lost or no manager answers; also removes damaged files.",
 )
+@ignore_budget_option
 @yes_option
-def leave(force: bool, yes: bool) -> None:
+def leave(force: bool, ignore_budget: bool, yes: bool) -> None:
     """Remove this machine from its cluster.
 
     Its containers stop and its identity is deleted; volumes stay. The daemon also stops if 'init' or 'join' started it.
@@ -248,7 +251,9 @@ def leave(force: bool, yes: bool) -> None:
         raise CliError("This machine is not part of a cluster: there is nothing to leave.")
     daemon.ensure_running()
     with contextlib.suppress(DaemonError):  # a daemon of 0.2 cannot ask
-        for warning in daemon.call(lambda stub: stub.PreviewLeave, PreviewLeaveRequest(), _LEAVE_S).warnings:
+        preview = daemon.call(lambda stub: stub.PreviewLeave, PreviewLeaveRequest(), _LEAVE_S)
+        check_budgets(preview.blockers, ignore_budget=ignore_budget or force)
+        for warning in preview.warnings:
             warn(warning)
     if node is not None and not force:
         _ask_to_leave(session, daemon, is_manager=node.is_manager, yes=yes)

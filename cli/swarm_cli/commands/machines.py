@@ -15,9 +15,10 @@ from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_api.spec.validation_network import cluster_network_problems
 from swarm_api.specs_pb2 import ClusterSpec
 
-from swarm_cli.actions.node_changes import show_moves, warn_of
+from swarm_cli.actions.node_changes import check_budgets, set_drain, show_moves, warn_of
 from swarm_cli.commands.cluster import ignore_option
 from swarm_cli.errors import CliError, InputError, MachinesError
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import DEFAULT_TIMEOUT_S
 from swarm_cli.flags.param_type import SECONDS, Number, ParamType
 from swarm_cli.local import contexts
@@ -208,11 +209,18 @@ def add(names: tuple[str, ...], role: str, connections: Machines, only_print: bo
 @click.command()
 @_machines_argument
 @click.option("--force", "-f", is_flag=True, help="Do not wait for tasks to move; also remove unreachable machines.")
+@ignore_budget_option
 @yes_option
 @_timeout_option
 @_ssh_options
 def remove(
-    names: tuple[str, ...], force: bool, yes: bool, timeout_s: float, connections: Machines, only_print: bool
+    names: tuple[str, ...],
+    force: bool,
+    ignore_budget: bool,
+    yes: bool,
+    timeout_s: float,
+    connections: Machines,
+    only_print: bool,
 ) -> None:
     """Remove machines from the cluster, over ssh.
 
@@ -225,13 +233,15 @@ def remove(
         MachinesError.check(unreachable, "Nothing was changed; --force removes a machine that is gone.")
     node_ids = inventory.node_ids([connections[name] for name in names])
     manager = inventory.find_manager(connections, but=node_ids.values())
-    plan = plan_removal(inventory, manager, node_ids, timeout_s, force=force)
+    plan = plan_removal(inventory, manager, node_ids, timeout_s, force=force, ignore_budget=ignore_budget)
     known = {node.id for node in manager.ask(lambda client: client.nodes.list())}.intersection(node_ids.values())
     preview = manager.ask(lambda client: client.node_changes.preview_removal(known))
     warn_of(preview)
     if only_print:
         plan.print()
         return
+    first_step = preview if force else manager.ask(lambda client: client.node_changes.preview_edit(known, set_drain))
+    check_budgets(first_step.blockers, ignore_budget=ignore_budget)
     if (preview.outages or preview.moves) and not (force or yes):
         show_moves(preview)
         ask("Services depend on these machines.", yes=False)

@@ -13,11 +13,12 @@ from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.text.enums import choices, from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
-from swarm_cli.actions.node_changes import drain_nodes, show_moves, warn_of
+from swarm_cli.actions.node_changes import check_budgets, drain_nodes, show_moves, warn_of
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.show_logs import node_log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import (
     check_filter,
     each,
@@ -104,6 +105,7 @@ def logs(names: tuple[str, ...], **options: Any) -> None:
 @click.option("--cpus", type=CPUS, help="Maximum number of CPUs that tasks can reserve; 0 for all.")
 @click.option("--memory", type=SIZE, help="Maximum memory that tasks can reserve, such as 8g; 0 for all.")
 @click.option("--accept", is_flag=True, help="Accept the host name, address and resources that the machine reports.")
+@ignore_budget_option
 @yes_option
 def update(
     name: str,
@@ -115,6 +117,7 @@ def update(
     cpus: int | None,
     memory: int | None,
     accept: bool,
+    ignore_budget: bool,
     yes: bool,
 ) -> None:
     """Update a node."""
@@ -140,9 +143,10 @@ def update(
         spec.annotations.labels.update(label_add)
 
     preview = current().client.node_changes.preview_edit([name], change, accept=accept)
+    check_budgets(preview.blockers, ignore_budget=ignore_budget)
     warn_of(preview)
     show_moves(preview)
-    current().client.nodes.edit(name, change, accept=accept)
+    current().client.nodes.edit(name, change, accept=accept, ignore_budget=ignore_budget)
     echo(name)
 
 
@@ -154,15 +158,20 @@ def update(
     default=None,
     help="First move the volumes that services need to other nodes. Default: ask on a terminal.",
 )
+@ignore_budget_option
 @wait_limits
-def drain(names: tuple[str, ...], wait: bool, move_volumes: bool | None, quiet: bool, timeout_s: float) -> None:
+def drain(
+    names: tuple[str, ...], wait: bool, move_volumes: bool | None, ignore_budget: bool, quiet: bool, timeout_s: float
+) -> None:
     """Drain nodes in preparation for maintenance.
 
     Each task is replaced on another node, and stops only once its replacement runs, unless the service allows one task
     at a time. Drained nodes accept no tasks until 'swarm-cli node activate'. A task whose data stay on the node
     stops and waits.
     """
-    drain_nodes(current(), names, Wait(not wait, quiet, timeout_s), moves_volumes=move_volumes)
+    drain_nodes(
+        current(), names, Wait(not wait, quiet, timeout_s), moves_volumes=move_volumes, ignore_budget=ignore_budget
+    )
 
 
 @node.command("activate")
@@ -248,8 +257,9 @@ def _set_role(names: tuple[str, ...], role: NodeRole.ValueType, done: str) -> No
     help="Treat the node as compromised: rotate the CA, the join tokens and the unlock key, and list other "
     "exposed credentials.",
 )
+@ignore_budget_option
 @format_option
-def remove(names: tuple[str, ...], force: bool, compromised: bool) -> None:
+def remove(names: tuple[str, ...], force: bool, compromised: bool, ignore_budget: bool) -> None:
     """Remove nodes from the cluster and revoke their certificates."""
     session = current()
     if compromised:
@@ -263,7 +273,7 @@ def remove(names: tuple[str, ...], force: bool, compromised: bool) -> None:
     def act(name: str) -> None:
         with suppress(DeniedError):  # the removal says which permission it needs
             warn_of(session.client.node_changes.preview_removal([name]))
-        current().client.nodes.remove(name, force=force)
+        current().client.nodes.remove(name, force=force, ignore_budget=ignore_budget)
         echo(name)
 
     each(names, "removal", act)

@@ -15,7 +15,13 @@ from swarm_cli.remote.plan import Plan, Say, Step, script_step
 
 
 def plan_removal(
-    inventory: Inventory, manager: RemoteManager, node_ids: dict[Machine, str], timeout_s: float, *, force: bool
+    inventory: Inventory,
+    manager: RemoteManager,
+    node_ids: dict[Machine, str],
+    timeout_s: float,
+    *,
+    force: bool,
+    ignore_budget: bool = False,
 ) -> Plan:
     """Move the machines' tasks away, unless by `force`; then take them out one by one, as the quorum needs it.
 
@@ -27,7 +33,9 @@ def plan_removal(
         MachinesError.check({one.name: _changed(one) for one in node_ids if inventory.has(one) and one not in present})
     nodes = {node.id: node for node in manager.ask(lambda client: client.nodes.list())}
     drained = [one for one in present if node_ids[one] in nodes and not force]
-    plan = Plan([{one: [_drain(manager, nodes[node_ids[one]], timeout_s)] for one in drained}])
+    plan = Plan(
+        [{one: [_drain(manager, nodes[node_ids[one]], timeout_s, ignore_budget=ignore_budget)] for one in drained}]
+    )
     for machine, node_id in node_ids.items():
         node, steps = nodes.get(node_id), []
         if node and (node.spec.role == NodeRole.NODE_ROLE_MANAGER or node.HasField("manager_status")):
@@ -35,7 +43,7 @@ def plan_removal(
         if machine in present:
             steps.append(_leave(machine))
         if node:
-            steps.append(_forget(manager, node_id))
+            steps.append(_forget(manager, node_id, ignore_budget=ignore_budget))
         plan.stages.append({machine: steps})
     return plan
 
@@ -56,17 +64,18 @@ def _leave(machine: Machine) -> Step:
     return script_step(machine, "leave the cluster", "swarm-cli leave --force")
 
 
-def _drain(manager: RemoteManager, node: Node, timeout_s: float) -> Step:
+def _drain(manager: RemoteManager, node: Node, timeout_s: float, *, ignore_budget: bool) -> Step:
     def missing(client: Client) -> str:
         answer = client.node_changes.drain_verdict(node.id)
         # The user has agreed to leave tasks that no node can take.
         return answer.reason if answer.verdict == answer.VERDICT_WAITING else ""
 
     def run(say: Say) -> None:
-        manager.ask(lambda client: client.nodes.edit(node.id, set_drain))
+        manager.ask(lambda client: client.nodes.edit(node.id, set_drain, ignore_budget=ignore_budget))
         manager.wait(missing, timeout_s, say)
 
-    return Step("move its tasks away", run, manager.shown("node", "drain", "--wait", node.id))
+    flags = ["--ignore-budget"] if ignore_budget else []
+    return Step("move its tasks away", run, manager.shown("node", "drain", "--wait", *flags, node.id))
 
 
 def _demote(manager: RemoteManager, node_id: str, timeout_s: float) -> Step:
@@ -83,8 +92,9 @@ def _demote(manager: RemoteManager, node_id: str, timeout_s: float) -> Step:
     return Step("become a worker", run, manager.shown("node", "demote", "--yes", node_id))
 
 
-def _forget(manager: RemoteManager, node_id: str) -> Step:
+def _forget(manager: RemoteManager, node_id: str, *, ignore_budget: bool) -> Step:
     def run(_: Say) -> None:
-        manager.ask(lambda client: client.nodes.remove(node_id, force=True))
+        manager.ask(lambda client: client.nodes.remove(node_id, force=True, ignore_budget=ignore_budget))
 
-    return Step("revoke its certificate", run, manager.shown("node", "rm", "--force", node_id))
+    flags = ["--ignore-budget"] if ignore_budget else []
+    return Step("revoke its certificate", run, manager.shown("node", "rm", "--force", *flags, node_id))

@@ -12,6 +12,7 @@ from swarm_manager.control import (
     guard_checks,
     label_reach,
     mounts,
+    node_budget_checks,
     protection_checks,
     replica_checks,
     route_checks,
@@ -29,3 +30,4 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     guard_checks.review(view, changes.change_set, reply)
     replica_checks.review(view, changes.change_set, reply)
     protection_checks.review(view, changes.change_set, reply)
+    node_budget_checks.review(view, changes)

@@ -57,6 +57,7 @@ class CompromisedNodeRpcs(ServicerBase):
                 cluster.ClearField("oidc")
             _replace_route_keys(snapshot, cluster, answer)
             changes.update(cluster)
+            changes.ignores_budgets = True  # locking out a thief cannot wait
             changes.delete(node)
             answer.unlock_key_changes = bool(cluster.unlock_key)
             if answer.was_manager:

@@ -19,6 +19,7 @@ from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.control.writes import check_spec
+from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
@@ -49,6 +50,7 @@ class NodeChangeRpcs(ServicerBase):
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),
             quorum_warnings=_quorum_warnings(view, self._store.raft, changes),
+            blockers=blockers(view, changes, is_visible),
         )
 
     async def WaitDrained(self, request: WaitDrainedRequest) -> WaitDrainedResponse:

@@ -22,6 +22,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 from swarm_manager.control.permitted import find, select
 from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.warnings import node_warnings
+from swarm_manager.core.node_changes.budgets import evicted_ids
 from swarm_manager.core.state.node_names import holder_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -65,6 +66,8 @@ class NodeRpcs(ServicerBase):
                 refuse_losing_quorum(snapshot, self._store.raft, node.id, "demoted")
             changed = updated_node(node, request)
             _refuse_taken_hostname(snapshot, node, changed)
+            changes.ignores_budgets = request.ignore_budget
+            changed.forced_task_ids[:] = evicted_ids(snapshot, changed) if request.ignore_budget else []
             if changed != node:
                 changes.update(changed)
             return UpdateNodeResponse(node=changed)
@@ -80,6 +83,7 @@ class NodeRpcs(ServicerBase):
             self._refuse_removal(node, force=request.force)
             assert snapshot.cluster is not None
             changes.update(revoking(snapshot.cluster, node, changes.wall_ns))
+            changes.ignores_budgets = request.ignore_budget
             changes.delete(node)
             return RemoveResponse(id=node.id)
 

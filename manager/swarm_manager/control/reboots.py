@@ -65,6 +65,7 @@ class RebootRpcs(ServicerBase):
             _refuse_out_of_turn(snapshot, node, request)
             if reason := next(obstacles(snapshot, node, request, health(self._store.raft)), ""):
                 return AdvanceRebootResponse(waiting_for=reason)
+            changes.ignores_budgets = request.ignore_budget
             if node.reboot.stage != request.stage:
                 changes.update(at_stage(snapshot, node, request.stage, changes.now))
             has_routes = bool(route_table(snapshot).routes)

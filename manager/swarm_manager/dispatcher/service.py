@@ -37,6 +37,7 @@ from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
+from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.impact import cost_of_leaving
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
@@ -246,7 +247,8 @@ class DispatcherRpcs:
     async def PreviewLeave(self, _: PreviewLeaveRequest) -> PreviewLeaveResponse:
         """Say what the cluster loses if the caller leaves."""
         self._refuse_unless_leading()
-        return PreviewLeaveResponse(warnings=cost_of_leaving(self._store.snapshot, caller().id))
+        view, node_id = self._store.snapshot, caller().id
+        return PreviewLeaveResponse(warnings=cost_of_leaving(view, node_id), blockers=blockers(view, {node_id: None}))
 
     async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:
         """Wait until the nodes that matter to a stop, or to a start, have applied what was committed so far."""

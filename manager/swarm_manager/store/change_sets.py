@@ -116,6 +116,7 @@ class ChangeSetBuilder:
         self.change_set.request_fingerprint = fingerprint
         self.followers: set[str] = set()  # ids of the objects that need no permission (`follow`)
         self.mounts = MountTerms()  # for `control/admission.py`
+        self.ignores_budgets = False  # nodes change whatever the disruption budgets say
 
     def create(self, obj: Any) -> None:
         """Store a new object."""

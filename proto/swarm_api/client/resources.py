@@ -383,23 +383,35 @@ class Nodes(_Resource):
         """A node, by id, prefix of an id, or host name."""
         return self._connection.call(lambda stub: stub.GetNode, api.GetRequest(id=name)).node
 
-    def update(self, node: Node, spec: NodeSpec, *, accept: bool = False) -> Node:
+    def update(self, node: Node, spec: NodeSpec, *, accept: bool = False, ignore_budget: bool = False) -> Node:
         """Replace the spec of `node`; ConflictError when it changed since it was read.
 
         `accept`: placement uses the host name, address and resources that the machine reports now.
+        `ignore_budget`: tasks stop even if their disruption budgets cannot spare them.
         """
         request = api.UpdateNodeRequest(
-            id=node.id, version=node.meta.version, spec=spec, request_id=new_id(), accept=accept
+            id=node.id,
+            version=node.meta.version,
+            spec=spec,
+            request_id=new_id(),
+            accept=accept,
+            ignore_budget=ignore_budget,
         )
         return self._connection.call(lambda stub: stub.UpdateNode, request).node
 
-    def edit(self, name: str, change: Callable[[NodeSpec], None], *, accept: bool = False) -> Node:
+    def edit(
+        self, name: str, change: Callable[[NodeSpec], None], *, accept: bool = False, ignore_budget: bool = False
+    ) -> Node:
         """Read, change and write a node; retried after a conflict, so `change` may run several times."""
-        return edit(lambda: self.get(name), change, lambda node, spec: self.update(node, spec, accept=accept))
+        return edit(
+            lambda: self.get(name),
+            change,
+            lambda node, spec: self.update(node, spec, accept=accept, ignore_budget=ignore_budget),
+        )
 
-    def remove(self, name: str, *, force: bool = False) -> str:
+    def remove(self, name: str, *, force: bool = False, ignore_budget: bool = False) -> str:
         """Remove a node and revoke its certificate; without `force`, only if it is down.  Returns its id."""
-        request = api.RemoveNodeRequest(id=name, force=force, request_id=new_id())
+        request = api.RemoveNodeRequest(id=name, force=force, ignore_budget=ignore_budget, request_id=new_id())
         return self._connection.call(lambda stub: stub.RemoveNode, request).id
 
     def remove_compromised(self, name: str) -> api.RemoveCompromisedNodeResponse:

@@ -5,12 +5,14 @@ from itertools import chain
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import WaitDrainedResponse
-from swarm_api.kinds import VOLUME
+from swarm_api.kinds import VOLUME, Stored
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_ended, is_at_rest, is_moving, is_wanted
 
+from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
+from swarm_manager.core.orchestrate.healing import eviction_blocked
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.volume_removal import volumes_of
 from swarm_manager.core.schedule.folders import nodes_with_folders
@@ -40,18 +42,30 @@ def drain_state(view: View, node_id: str) -> DrainState:
     return DrainState(left, pending, [task for task in pending if task.id in stuck])
 
 
-def drain_verdict(view: View, node_id: str, sees: Callable[[Task], bool]) -> WaitDrainedResponse:
+def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> WaitDrainedResponse:
     """Judge a drain, and name the tasks that the reader may see."""
     left, pending, blocked = drain_state(view, node_id)
     if not (tasks := left or blocked or pending):
         return WaitDrainedResponse(verdict=WaitDrainedResponse.VERDICT_DRAINED)
     node, reasons = view.name_of_node(node_id), {task.replaces: task.status.err for task in pending}
+    reasons |= _waits_for_budgets(view, left, sees)
     named = sorted(_describe(task, node, reasons.get(task.id, task.status.err)) for task in filter(sees, tasks))
     count = f"{len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} {'left' if left else 'pending'}"
     return WaitDrainedResponse(
         verdict=WaitDrainedResponse.VERDICT_BLOCKED if blocked else WaitDrainedResponse.VERDICT_WAITING,
         reason=f"{node}: {count}: {'; '.join(named[:_MAX_NAMED])}".removesuffix(": "),
     )
+
+
+def _waits_for_budgets(view: View, tasks: list[Task], sees: Callable[[Stored], bool]) -> dict[str, str]:
+    """Return why tasks wait for their turn to leave, by id. One that has a successor waits for that instead."""
+    reasons = {}
+    for task in filter(is_wanted, tasks):
+        obstacle = eviction_blocked(view, task)
+        fellows = view.tasks_of_service(task.service_id).values()
+        if obstacle and not any(other.replaces == task.id and is_wanted(other) for other in fellows):
+            reasons[task.id] = describe_blocked(obstacle, sees)
+    return reasons
 
 
 def _rests(task: Task) -> bool:

@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
+from swarm_manager.core.orchestrate.budget import Blocked, blocked
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
@@ -22,6 +23,7 @@ from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_healthy, is_live
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 _ENDED_BY_ITSELF = frozenset({TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED})
@@ -108,7 +110,9 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
     newest = wanted[-1]
     if is_healthy(newest):
         for old in wanted[:-1]:
-            reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
+            # Its successor serves, but its sidecars end with it.
+            if not eviction_blocked(reconciler.txn, old):
+                reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     for task in slot.wanted():
         is_needed = task.id == newest.id or reconciler.is_held(task)
         if is_needed and task.desired_state < TASK_STATE_RUNNING and is_live(task) and reconciler.may_run(slot, task):
@@ -205,10 +209,31 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
         was_moved, newest = newest.moved, wanted[-2]
         if was_moved and rules.verdict(reconciler.txn, newest) is Stay.MAY_STAY:
             return  # only rebalancing wanted the move: the old task stays where it is
+    if _leaves_with_partner(reconciler.txn, newest):
+        return
+    order = order_of_moving(reconciler)
+    if order == UpdateConfig.ORDER_STOP_FIRST and eviction_blocked(reconciler.txn, newest):
+        return
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
-        replace(reconciler, slot, newest, order_of_moving(reconciler)).evades_network_fault = has_fault
+        replace(reconciler, slot, newest, order).evades_network_fault = has_fault
+
+
+def _leaves_with_partner(view: View, task: Task) -> bool:
+    """Say whether a sidecar's partner must leave too. A successor that came earlier would be bound to the old node."""
+    partner = view.tasks.get(task.shares_network_of)
+    if partner is None or partner.service_id not in view.services:
+        return False
+    return NodeRules(view.services[partner.service_id]).verdict(view, partner) is Stay.MUST_LEAVE
+
+
+def eviction_blocked(view: View, task: Task) -> Blocked | None:
+    """Return the budget that keeps a task on a node that it must leave."""
+    node = view.nodes.get(task.node_id)
+    if node is None or task.id in node.forced_task_ids:
+        return None
+    return blocked(view, [task])
 
 
 def order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueType:

@@ -4,6 +4,7 @@ import type { NodeSpec } from "@proto/specs_pb";
 import type { ComponentChildren } from "preact";
 import { call } from "@/api/calls";
 import { ActionDialog, Loaded } from "@/ui";
+import { BudgetConsent, useBudgetConsent } from "./BudgetConsent";
 import { Consequences, usePreview, warningsOf } from "./Consequences";
 
 interface ChangeProps {
@@ -20,10 +21,18 @@ interface ChangeProps {
 export function ChangeDialog({ node, change, children, ...dialog }: ChangeProps) {
   const update = { id: node.id, spec: node.spec && { ...node.spec, ...change } };
   const preview = usePreview(change && { updates: [update] });
-  const submit = () => call(Control.method.updateNode, { ...update, version: node.meta?.version });
+  const consent = useBudgetConsent(preview.data);
+  const submit = () =>
+    call(Control.method.updateNode, { ...update, version: node.meta?.version, ignoreBudget: consent.ignoreBudget });
   return (
-    <ActionDialog {...dialog} danger={warningsOf(preview.data).length > 0} disabled={!preview.data} onSubmit={submit}>
+    <ActionDialog
+      {...dialog}
+      danger={warningsOf(preview.data).length > 0 || consent.ignoreBudget}
+      disabled={!preview.data || consent.isBlocked}
+      onSubmit={submit}
+    >
       {children}
+      <BudgetConsent {...consent} />
       {change && <Loaded reading={preview}>{(data) => <Consequences preview={data} />}</Loaded>}
     </ActionDialog>
   );

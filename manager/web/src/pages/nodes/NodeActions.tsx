@@ -5,6 +5,7 @@ import { call } from "@/api/calls";
 import { may } from "@/api/overview";
 import { navigate } from "@/app/router";
 import { ActionDialog, DialogButton, Loaded, Notice, toast } from "@/ui";
+import { BudgetConsent, useBudgetConsent } from "./BudgetConsent";
 import { ChangeDialog } from "./ChangeDialog";
 import { Consequences, usePreview } from "./Consequences";
 
@@ -77,9 +78,10 @@ export function NodeActions({ node, name }: { node: Node; name: string }) {
 
 export function RemoveDialog({ node, name, onClose }: { node: Node; name: string; onClose: () => void }) {
   const preview = usePreview({ removals: [node.id] });
+  const consent = useBudgetConsent(preview.data);
   const isUp = node.status?.state === NodeState.READY;
   async function remove(): Promise<void> {
-    await call(Control.method.removeNode, { id: node.id, force: isUp });
+    await call(Control.method.removeNode, { id: node.id, force: isUp, ignoreBudget: consent.ignoreBudget });
     toast(`Node ${name} was removed.`);
     navigate("/nodes");
   }
@@ -89,7 +91,7 @@ export function RemoveDialog({ node, name, onClose }: { node: Node; name: string
       title={`Remove ${name}?`}
       action={`Remove ${name}`}
       confirmByTyping={name}
-      disabled={!preview.data}
+      disabled={!preview.data || consent.isBlocked}
       onSubmit={remove}
       onClose={onClose}
     >
@@ -99,6 +101,7 @@ export function RemoveDialog({ node, name, onClose }: { node: Node; name: string
           It is safer to drain it, and to run <code>swarm-cli leave</code> on it first.
         </Notice>
       )}
+      <BudgetConsent {...consent} />
       <Loaded reading={preview}>{(data) => <Consequences preview={data} />}</Loaded>
     </ActionDialog>
   );
