@@ -43,6 +43,10 @@ class Process:
     def runs(self) -> bool:
         return self.container.phase is Phase.RUNNING
 
+    @property
+    def has_readiness_check(self) -> bool:
+        return self.task.spec.container.healthcheck.readiness
+
 
 class Host:
     """Does nothing by itself: it offers moves, and the world chooses their order."""
@@ -126,6 +130,12 @@ class Host:
             process.container = replace(process.container, health=events.Health.UNHEALTHY)
             self._answers.append(events.HealthChanged(process.task.id, process.container.id, events.Health.UNHEALTHY))
 
+    def get_ready(self) -> None:
+        for process in self.running():
+            if process.has_readiness_check:
+                process.container = replace(process.container, health=events.Health.HEALTHY)
+                self._answers.append(events.HealthChanged(process.task.id, process.container.id, events.Health.HEALTHY))
+
     def moves(self) -> Iterator[Move]:
         """The engine works on its calls in any order, and the worker learns the results later."""
         yield from (partial(self._carry_out, number) for number in range(len(self._calls)))
@@ -171,6 +181,8 @@ class Host:
                     return events.StepRefused(task_id, Step.START, "no such container")
                 self._on_start(self, process)
                 process.container = replace(process.container, phase=Phase.RUNNING, pid=1)
+                if process.has_readiness_check:
+                    process.container = replace(process.container, health=events.Health.HEALTHY)
                 for name in process.container.writes - volumes_of(process.task):
                     written = events.AnonymousVolume(name, "/data", has_data=True)
                     process.container = replace(process.container, anonymous_volumes=(written,))

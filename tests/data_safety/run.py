@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_AVAILABILITY_DRAI
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, RefusedError
+from swarm_worker.core.events import Health
 
 from tests.data_safety.host import Host, volumes_of
 from tests.data_safety.manager import Manager
@@ -140,6 +141,9 @@ class Run:
     def unhealthy(self, host: Host) -> None:
         host.fall_ill()
 
+    def ready(self, host: Host) -> None:
+        host.get_ready()
+
     def prune(self, host: Host) -> None:
         """`docker system prune`, with all volumes."""
         for volume in list(host.disk):
@@ -219,6 +223,7 @@ class Run:
             is_out_of_reach = task.node_id and world.host_of(task.node_id) is None
             what = f"{task.service_annotations.name}.{task.slot} waits without a reason: {task.status.message}"
             require(task.status.err or is_out_of_reach, "says why", what)
+        self._check_readiness()
         if all(map(world.is_connected, world.hosts.values())):
             world.oracle.note_reported(world.hosts.values())
         mounted = {
@@ -228,6 +233,17 @@ class Run:
         if all(role in file and volume in file[role].volumes() for role, volume in mounted):
             world.oracle.shared = self._project.shared_volumes()
 
+    def _check_readiness(self) -> None:
+        """The manager knows the result of each readiness check, and none has ended a task."""
+        view = self.world.snapshot
+        for host in filter(self.world.is_connected, self.world.hosts.values()):
+            for process in host.processes.values():
+                task = view.tasks_on_node(host.node_id).get(process.task.id)
+                if task is not None and process.has_readiness_check:
+                    passes = process.runs and process.container.health is Health.HEALTHY
+                    require(not task.status.unhealthy, "never kills", f"a check ended a task on {host.name}")
+                    require(view.is_ready(task) == passes, "readiness", f"a task on {host.name} is misjudged")
+
     def recover(self) -> None:
         """All machines return. Every slot must then run; a user has to help only where data were deleted."""
         for name in HOSTS:
@@ -236,6 +252,7 @@ class Run:
                 self.heal(host)
             self.join(host)
             self.activate(host)
+            self.ready(host)
         self._settle()
         self.silence("3600")  # of the nodes that these machines were before
         self._settle()

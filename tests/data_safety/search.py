@@ -38,6 +38,7 @@ _EPISODES = (
     "reboot {host}",
     "restart-daemon {host}",
     "unhealthy {host}",
+    "deploy db {volume} {mode} readiness=yes; unhealthy {host}; ready {host}",
     "leave {host}; join {host}",
     "leave-running {host}; join {host}",
     "node-rm {host}",

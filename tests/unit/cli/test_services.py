@@ -116,6 +116,7 @@ def test_modes(mode: str, field: str, cluster: ServedCluster, swarm: Run) -> Non
     ("flags", "sentence"),
     [
         (["--mode", "global", "--replicas", "2"], "--replicas needs the mode"),
+        (["--no-healthcheck", "--health-readiness"], "--no-healthcheck cannot be combined"),
         (["--no-healthcheck", "--health-cmd", "x"], "--no-healthcheck cannot be combined"),
         (["-p", "80:80:80:80"], "not an IP address"),
         (["-p", "10.0.0.9:80:80"], "10.0.0.9 is an address of one"),
@@ -195,6 +196,7 @@ def test_a_log_driver_does_not_inherit_the_options_of_the_previous_one(
         ("--health-cmd=false", "--health-cmd=", []),
         ("--no-healthcheck", "--health-cmd=", []),
         ("--no-healthcheck", "--health-interval=5s", []),
+        ("--health-readiness", "--no-healthcheck", ["NONE"]),
         ("--no-healthcheck", "--replicas=2", ["NONE"]),
         ("--health-cmd=false", "--health-interval=5s", ["CMD-SHELL", "false"]),
     ],

@@ -29,6 +29,7 @@ KEYS = {
     "x-max-unavailable": ("deploy: {%s}", "1"),
     "x-on-disconnect": ("deploy: {%s}", "replace"),
     "x-project-folder": (MOUNT, "."),
+    "x-readiness": ("healthcheck: {%s}", "true"),
     "x-rebalance": ("deploy: {%s}", "true"),
     "x-routes": ("%s", "[a.test]"),
     "x-schedule": (JOB, "'@daily'"),
