@@ -135,6 +135,7 @@ class BackupSeriesSpec(_message.Message):
     OWNER_FIELD_NUMBER: _builtins.int
     REPOSITORY_FIELD_NUMBER: _builtins.int
     ANONYMOUS_TARGET_FIELD_NUMBER: _builtins.int
+    REPLICATED_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """has the copy"""
     node_name: _builtins.str
@@ -145,6 +146,8 @@ class BackupSeriesSpec(_message.Message):
     """its path below a target; never changes"""
     anonymous_target: _builtins.str
     """where its service has it, if it is an anonymous volume"""
+    replicated: _builtins.bool
+    """it stands for all copies; see BackupPolicy.replicated"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations:
         """the volume's name and labels, or the folder's path; replicas' series share a name"""
@@ -163,10 +166,11 @@ class BackupSeriesSpec(_message.Message):
         owner: _builtins.str = ...,
         repository: _builtins.str = ...,
         anonymous_target: _builtins.str = ...,
+        replicated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "owner", b"owner", "repository", b"repository", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "owner", b"owner", "replicated", b"replicated", "repository", b"repository", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

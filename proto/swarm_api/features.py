@@ -57,6 +57,7 @@ NEW_FEATURES: dict[str, str] = {
     "CreateUserTokenRequest": "Having the managers make a token",
     "AcceptBackupRequest": "Accepting a doubtful backup",
     "BackupPolicy.database": "Naming a database in x-backup",
+    "BackupPolicy.replicated": "One backup for all replicas",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",
     "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",
     "ReadBackupRequest": "Reading single files of a backup",

@@ -1231,6 +1231,7 @@ class BackupPolicy(_message.Message):
     RESTORE_AFTER_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
+    REPLICATED_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1245,6 +1246,8 @@ class BackupPolicy(_message.Message):
     """of test restores; empty: none"""
     database: Global___BackupPolicy.Database.ValueType
     """in place of `dump` and `load`"""
+    replicated: _builtins.bool
+    """the service keeps all copies equal: one ready replica dumps, and loads while it runs"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1290,10 +1293,11 @@ class BackupPolicy(_message.Message):
         restore_after: _duration_pb2.Duration | None = ...,
         timeout: _duration_pb2.Duration | None = ...,
         database: Global___BackupPolicy.Database.ValueType = ...,
+        replicated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -110,6 +110,7 @@ class RestoreJobs:
             return False
         task_id = new_id()
         request = StageRestoreRequest(id=read.id, is_test=True, loaders=[loader.as_sent(view, task_id)])
+        request.loaders[0].task.spec.container.env.append("SWARM_TEST_RESTORE=1")  # a replica must start alone
         part = request.parts.add(repository=read.repository, snapshot=read.snapshot, volume=name_of(series))
         part.load.CopyFrom(loader.command(task_id))
         request.companions.extend(companions_of(view, loader, {part.volume}))

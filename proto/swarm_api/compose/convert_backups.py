@@ -17,7 +17,7 @@ from swarm_api.text.similar_names import closest
 
 BACKUP_KEY = "x-backup"
 _TELLING_KEYS = ("target", "schedule", "timezone", "keep", "consistency", "test", "restore_after", "timeout", *COMMANDS)
-_KEYS = (*_TELLING_KEYS, "database")  # other tools have a key `database` too, so only its value tells
+_KEYS = (*_TELLING_KEYS, "replicated", "database")  # other tools have a key `database` too, so only its value tells
 _DATABASES = {
     "postgres": BackupPolicy.DATABASE_POSTGRES,
     "postgresql": BackupPolicy.DATABASE_POSTGRES,
@@ -86,6 +86,7 @@ def _policy(section: Section) -> BackupPolicy:
         schedule=section.parse("schedule", _text) or "",
         time_zone=section.parse("timezone", _text) or "",
         test_schedule=section.parse("test", _text) or "",
+        replicated=bool(section.parse("replicated", _switch)),
         keep=section.parse("keep", parse_retention),
         timeout=section.parse("timeout", lambda value: parse_duration(_text(value))),
         restore_after=section.parse("restore_after", lambda value: parse_duration(_text(value))),

@@ -42,6 +42,8 @@ def service_backup_problems(spec: ServiceSpec) -> Iterator[str]:
             yield f"{subject} needs a mount of its own at that path; add the mount, or drop its x-backup."
         elif not backup.policy.disabled and not _has_own_files(mount):
             yield f"{subject} needs a local volume without driver options, or a data folder without templates."
+        elif backup.policy.replicated and not _has_one_name(mount):
+            yield f"{subject} is 'replicated', which needs a named volume without templates."
         yield from _problems(subject, backup.policy)
 
 
@@ -57,6 +59,10 @@ def _has_own_files(mount: Mount) -> bool:
     if mount.type == Mount.TYPE_VOLUME:
         return (is_local(mount) or not mount.source) and not mount.volume_driver_opts
     return bool(data_folder(mount)) and "{{" not in mount.source
+
+
+def _has_one_name(mount: Mount) -> bool:
+    return mount.type == Mount.TYPE_VOLUME and bool(mount.source) and "{{" not in mount.source
 
 
 def _problems(subject: str, policy: BackupPolicy) -> Iterator[str]:
@@ -81,6 +87,10 @@ def _problems(subject: str, policy: BackupPolicy) -> Iterator[str]:
         yield f"{subject} names a database, which has its own commands; drop 'dump', 'load' and 'consistency'."
     elif "load" in commands and "dump" not in commands:
         yield f"{subject} has 'load' but nothing to load; add 'dump'."
+    if policy.replicated and "load" not in commands:
+        yield f"{subject} is 'replicated', so it needs your own 'dump', and a 'load' that reaches all replicas."
+    if policy.replicated and policy.HasField("restore_after"):
+        yield f"{subject} is 'replicated', so a lost node needs no restore; drop 'restore_after'."
     if policy.consistency not in BackupPolicy.Consistency.values():
         yield f"{subject} has an unknown consistency; use live, pause or stop."
     elif (policy.consistency and "dump" in commands) or (policy.consistency == policy.CONSISTENCY_STOP and commands):

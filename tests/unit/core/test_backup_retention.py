@@ -67,7 +67,7 @@ def test_other_data_differ_from_the_same_in_another_place(name, identity, create
 @pytest.mark.parametrize(("created_s", "is_other"), [(50, False), (150, True)])
 def test_a_series_without_a_baseline_trusts_only_a_volume_older_than_its_backups(created_s, is_other):
     series, copy = BackupSeries(records=[{"taken_s": 100}]), Copy(created_at={"seconds": created_s})
-    follow_copy(series, copy)
+    follow_copy(series, copy, mark_of(copy))
     assert has_other_data(series, mark_of(copy)) == is_other
 
 

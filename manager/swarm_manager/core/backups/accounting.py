@@ -9,7 +9,7 @@ from swarm_api.backup_restores_pb2 import RestoreBackupsResponse
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 
-from swarm_manager.core.backups.doubts import follow_copy, has_other_data, mark_of
+from swarm_manager.core.backups.doubts import follow_copy, has_other_data
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, series_named
 from swarm_manager.core.schedule.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
@@ -21,16 +21,16 @@ from swarm_manager.core.state.times import SECOND_NS, ns
 def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsResponse:
     """Return a sentence on each series. It is a refusal if the data were lost, and a warning if they were removed."""
     reply = RestoreBackupsResponse()
-    copies = {covered.series.id: covered.copy for covered in covered_copies(view) if covered.series}
+    copies = {covered.series.id: covered for covered in covered_copies(view) if covered.series}
     for series in sorted((copy_of(series) for series in others if has_backup(view, series)), key=name_of):
-        name, copy = name_of(series), copies.get(series.id)
-        if copy is not None and series.baseline.HasField("copy"):
-            follow_copy(series, copy)  # the leader's loop may not have seen the latest restore yet
+        name, covered = name_of(series), copies.get(series.id)
+        if covered is not None and series.baseline.HasField("copy"):
+            follow_copy(series, covered.copy, covered.mark)  # the leader's loop may not have seen the latest restore
         record = last_good(view, series) or series.records[-1]
         backup = f"its backup of {Timestamp(seconds=record.taken_s).ToJsonString()}"
         if is_restoring(series):
             reply.warnings.append(f"A restore of {name} is under way; 'swarm-cli backups ls' shows how it goes.")
-        elif copy is None:
+        elif covered is None:
             is_lost = _spans_restoration(view, record, series.meta.created_at)
             why = "is newer than the cluster's state" if is_lost else "was removed, or has no data yet"
             sentences = reply.refusals if is_lost else reply.warnings
@@ -38,19 +38,19 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
                 f"{name} {why}, so {backup} is left out; if you need it, deploy its service and run "
                 f"'{_command(view, series)}'."
             )
-        elif _began_later(view, series, copy, record):
-            sentences = reply.refusals if _spans_restoration(view, record, copy.created_at) else reply.warnings
+        elif not covered.is_replicated and _began_later(view, series, covered.copy, record):
+            sentences = reply.refusals if _spans_restoration(view, record, covered.copy.created_at) else reply.warnings
             sentences.append(
-                f"{name} began empty on {place_of(view, copy)} after {backup}; to replace these data, run "
+                f"{name} began empty on {place_of(view, covered.copy)} after {backup}; to replace these data, run "
                 f"'{_command(view, series)}'."
             )
-        elif has_other_data(series, mark_of(copy)):
+        elif has_other_data(series, covered.mark):
             reply.warnings.append(
-                f"{name} on {place_of(view, copy)} has older or other data than {backup}; to replace them, run "
+                f"{name} on {place_of(view, covered.copy)} has older or other data than {backup}; to replace them, run "
                 f"'{_command(view, series)}'."
             )
         else:
-            reply.in_place.append(f"{name} is in place on {place_of(view, copy)}.")
+            reply.in_place.append(f"{name} is in place on {place_of(view, covered.copy)}.")
     return reply
 
 

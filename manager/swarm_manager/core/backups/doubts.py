@@ -105,18 +105,18 @@ def with_accepted(view: View, series: BackupSeries, record: BackupRecord) -> Ite
                 yield changed
 
 
-def follow_copy(series: BackupSeries, copy: Copy) -> None:
+def follow_copy(series: BackupSeries, copy: Copy, mark: CopyMark) -> None:
     """Make the copy the baseline if a good backup was just restored into it, or if the series has no baseline."""
     baseline, restore, good = series.baseline, series.restore, _good(series)
     is_restored = restore.phase == restore.PHASE_DONE and restore.volume == name_of(series)
     if not baseline.HasField("copy"):
         is_newer = not is_restored and _is_newer_volume(series, copy)
-        baseline.copy.CopyFrom(CopyMark() if is_newer else mark_of(copy))
+        baseline.copy.CopyFrom(CopyMark() if is_newer else mark)
         baseline.restore_id = restore.id if is_restored else ""
     elif is_restored and restore.id != baseline.restore_id:
         baseline.restore_id = restore.id
         if any(record.snapshot_id == restore.snapshot_id for record in good):
-            baseline.copy.CopyFrom(mark_of(copy))
+            baseline.copy.CopyFrom(mark)
             baseline.snapshot_id = restore.snapshot_id
             baseline.settled_snapshot_id = series.records[-1].snapshot_id
 

@@ -2,10 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupSeries, CopyMark
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
@@ -18,6 +18,8 @@ from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
 from swarm_manager.core.backups.databases import with_recipe
+from swarm_manager.core.backups.doubts import mark_of
+from swarm_manager.core.backups.replicas import chosen_copy, shared_series
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
@@ -37,9 +39,21 @@ class Covered:
     series: BackupSeries | None
     opted_out: bool = False
 
+    @property
+    def is_replicated(self) -> bool:
+        """Whether the copy stands for those of all replicas."""
+        return self.policy is not None and self.policy.replicated
+
+    @property
+    def mark(self) -> CopyMark:
+        """What tells these data from later ones under the same name. Replicated data outlive each of their copies."""
+        if self.is_replicated:
+            return CopyMark(id=self.volume.id, created_ns=self.volume.meta.created_at.ToNanoseconds())
+        return mark_of(self.copy)
+
 
 def covered_copies(view: View) -> list[Covered]:
-    """Return every copy that has or had local data, sorted by name."""
+    """Return every copy that has or had local data, sorted by name. Of replicated data, return only one."""
     series_by_name: dict[str, list[BackupSeries]] = defaultdict(list)
     for series in view.backup_series.values():
         series_by_name[name_of(series)].append(series)
@@ -49,7 +63,8 @@ def covered_copies(view: View) -> list[Covered]:
         if not has_options(volume) and not is_removed(volume):
             series_by_node = series_of_copies(volume, _candidates(view, volume, series_by_name[name]))
             copies = filter(holds_data, volume.data)
-            found += filter(None, (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies))
+            covered = (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies)
+            found += _one_if_replicated(view, list(filter(None, covered)), series_by_name[name])
     return found
 
 
@@ -82,6 +97,17 @@ def series_named(view: View, name: str) -> list[BackupSeries]:
     """Return the series of all copies of a volume or folder."""
     named = (series for series in view.backup_series.values() if name_of(series) == data_name(name))
     return sorted(named, key=lambda series: (series.spec.node_name, series.id))
+
+
+def _one_if_replicated(view: View, copies: list[Covered], named: list[BackupSeries]) -> list[Covered]:
+    replicas = [covered for covered in copies if covered.is_replicated]
+    if not replicas:
+        return copies
+    series = shared_series(named)
+    copy = chosen_copy(view, replicas[0].service, [covered.copy for covered in replicas], series)
+    unrelated = [covered for covered in copies if not covered.is_replicated]
+    others = [replace(covered, series=None) if covered.series is series else covered for covered in unrelated]
+    return [replace(replicas[0], copy=copy, series=series), *others]
 
 
 def _candidates(view: View, volume: Volume, named: list[BackupSeries]) -> list[BackupSeries]:

@@ -35,9 +35,10 @@ def lost_protection(before: View, after: View, may_see: Callable[[Stored], bool]
         return
     planned = _rolled_out(before, after, protected)
     copies = {(name_of(new.volume), new.copy.node_id): new for new in covered_copies(planned)}
+    replicated = {name: new for (name, _), new in copies.items() if new.is_replicated}
     for old in protected:
         name = name_of(old.volume)
-        policy = _policy(planned, copies.get((name, old.copy.node_id)))
+        policy = _policy(planned, copies.get((name, old.copy.node_id), replicated.get(name)))
         if policy is None:
             stay = "; the recorded ones stay" if has_backup(after, old.series or BackupSeries()) else ""
             yield f"The scheduled backups of {name} end{stay}."

@@ -62,7 +62,7 @@ def caught_up(own: BackupSeries | None, later: BackupSeries, target_id: str) -> 
     known_until_s = max((record.taken_s for record in theirs), default=0)
     ours = [record for record in series.records if record.target_id != target_id or record.taken_s > known_until_s]
     is_behind = _last_good_s(series, target_id) < _last_good_s(later, target_id)
-    if is_behind and series.spec.node_id != later.spec.node_id:
+    if is_behind and series.spec.node_id != later.spec.node_id and not series.spec.replicated:
         # The data went on elsewhere, as they do during a rehearsal. Backups of this copy must not replace theirs.
         series.baseline.copy.CopyFrom(CopyMark())
         series.baseline.restore_id = series.restore.id

@@ -78,10 +78,13 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
         raise RestoreError(why)
     if copy.node_id not in ("", asked.node_id) and not was_lost:
         raise RestoreError(f"{name} is on {place_of(view, copy)}; restore it there, or under a new name.")
+    if covered.is_replicated:
+        _require_replicas(covered, record, was_lost)
     restore = series.restore
     has_own_files = left_files(covered) and restore.node_id == asked.node_id
     follows_failed_load = lacks_dump(series)
     restore.CopyFrom(asked)
+    restore.live |= covered.is_replicated  # other files under one replica would never reach the rest
     restore.follows_failed_load = follows_failed_load
     restore.message = "Waiting for its turn."
     restore.epoch = view.cluster.restoration.epoch if view.cluster else 0
@@ -89,7 +92,7 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
     restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
     restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
     restore.loads = record.is_dump and name == name_of(series)
-    restore.is_isolated = restore.loads and not asked.live and loader_for(view, covered, asked.node_id) is not None
+    restore.is_isolated = restore.loads and not restore.live and loader_for(view, covered, asked.node_id) is not None
     restore.is_written = has_own_files and not loads_live(restore)
     if loads_live(restore):
         _require_loader(view, covered)
@@ -104,6 +107,19 @@ def refuse_second(group: Sequence[Covered]) -> None:
             name = name_of(covered.series)
             cancel = f"swarm-cli backups cancel {quote(name)}"
             raise RestoreError(f"A restore of {name} is under way; wait, or end that with '{cancel}'.")
+
+
+def _require_replicas(covered: Covered, record: BackupRecord, was_lost: bool) -> None:
+    name = name_of(covered.volume)
+    if not record.is_dump:
+        raise RestoreError(
+            f"This backup of {name} has one replica's files; choose a dump, or restore under a new name."
+        )
+    if was_lost:
+        raise RestoreError(
+            f"No replica of {name} is left to load the dump; bring one back, or remove the stack with its volumes, "
+            "deploy it empty and restore again."
+        )
 
 
 def _require_loader(view: View, covered: Covered) -> None:

@@ -42,8 +42,10 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
         spec.node_id, spec.node_name = copy.node_id, place_of(view, copy)
     spec.users[:] = copy.users
     spec.anonymous_target = volume.anonymous.target
+    if covered.policy:
+        spec.replicated = covered.policy.replicated
     if cluster_version(view.cluster) >= Release(0, 4) and copy.node_id:
-        follow_copy(series, copy)
+        follow_copy(series, copy, covered.mark)
     return series
 
 

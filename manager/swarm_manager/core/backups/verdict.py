@@ -21,7 +21,7 @@ from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.backups.cancelling import CANCELLED
-from swarm_manager.core.backups.doubts import has_other_data, mark_of, open_doubt
+from swarm_manager.core.backups.doubts import has_other_data, open_doubt
 from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.state_copies import awaits_state
@@ -162,7 +162,7 @@ def _of_schedule(
         yield Fault("overdue", _age(good), _again("run", series), kind="backup_overdue", title=title)
     elif good is None:
         yield Fault("scheduled", severity=SEVERITY_NONE)
-    elif has_other_data(series, mark_of(covered.copy)):
+    elif has_other_data(series, covered.mark):
         remedy = Remedy(
             action="Restore the old data, or take a backup of the new ones and accept it.",
             cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",

@@ -9,7 +9,6 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_REJECTED
 
-from swarm_manager.core.backups.doubts import mark_of
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.store_request import ready_copy
 from swarm_manager.core.orchestrate.progress import progress
@@ -26,9 +25,9 @@ def source_of(view: View, series: BackupSeries, now_ns: int) -> BackupRecord:
     """
     if cluster_version(view.cluster) < Release(0, 4):  # no one could accept a doubtful backup
         return BackupRecord()
-    copy = ready_copy(view, series).copy
-    record = BackupRecord(copy=mark_of(copy))
-    services = filter(None, (view.named(SERVICE, name) for name in services_of(copy)))
+    covered = ready_copy(view, series)
+    record = BackupRecord(copy=covered.mark)
+    services = filter(None, (view.named(SERVICE, name) for name in services_of(covered.copy)))
     lasting = (service for service in services if not is_job(service.spec))
     if failing := [service for service in lasting if name_of(series) in _failing_data(view, service, series, now_ns)]:
         record.doubts.append(f"Service {name_of(failing[0])} was failing.")

@@ -58,7 +58,7 @@ def restore_recorded(view: View, volume: Volume, copy: Copy) -> str:
     """Say how to restore this copy from a backup target, as a clause in lower case; empty if none has a backup."""
     named = [series for series in view.backup_series.values() if name_of(series) == name_of(volume)]
     own = series_of_copies(volume, named).get(copy.node_id)
-    if own is None or not has_backup(view, own):
+    if own is None or own.spec.replicated or not has_backup(view, own):
         return ""
     others = {series.spec.node_name for series in named if series.spec.node_id != own.spec.node_id}
     node = own.spec.node_id if own.spec.node_name in others else own.spec.node_name
