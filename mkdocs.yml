@@ -29,6 +29,7 @@ nav:
       - use/volumes.md
       - use/backups.md
       - use/restore.md
+      - use/databases.md
       - use/secrets.md
       - use/placement.md
       - use/updates.md
