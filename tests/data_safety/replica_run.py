@@ -58,8 +58,8 @@ class ReplicaWorld(World):
         if not found[0] and host is not homes[-1]:
             require(len(self.homes) > 1, "never the last copy", f"replica {slot} starts empty on {host.name}")
             homes.append(host)
-        is_told = self.is_connected(host) and not host.inbox
-        require(host is homes[-1] or not is_told, "set aside", f"replica {slot} uses an old copy on {host.name}")
+        is_up_to_date = self.is_connected(host) and not host.inbox
+        require(host is homes[-1] or not is_up_to_date, "set aside", f"replica {slot} uses an old copy on {host.name}")
         for name in VOLUMES:
             host.disk[name].rows.add(process.task.id)
             self.copies[host, name] = host.disk[name]

@@ -3,6 +3,7 @@
 import pytest
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.events.volumes import events_of_volume
+from swarm_manager.core.orchestrate.disconnects import presume_stopped
 
 from tests.data_safety.project import Entry
 from tests.data_safety.replica_run import ReplicaRun
@@ -70,6 +71,18 @@ def test_replicas_that_died_unnoticed_do_not_count(run):
     take(run, "wait 31 +30")
     assert "confirmed that they run" in reasons(run)
     assert moves(run) == []
+
+
+def test_it_waits_until_a_cut_off_task_has_stopped(run):
+    take(run, "replicate 2 1")
+    run.spec.task.on_disconnect = run.spec.task.ON_DISCONNECT_STOP
+    run.spec.max_unavailable = 1
+    take(run, "new-image; cut n1; wait 31")
+    assert reasons(run).count("may still run there") == 1
+    assert moves(run) == []
+    run.world.commit(presume_stopped(run.world.snapshot, lambda _: 1860, run.world.now))
+    take(run, "wait 0")
+    assert moves(run) == ["n1 n3"]
 
 
 def test_a_node_in_maintenance_is_waited_for(run):

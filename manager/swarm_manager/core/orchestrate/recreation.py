@@ -40,7 +40,7 @@ _HELD_BY_DATA = (TaskStatus.WAITING_FOR_NODE, TaskStatus.WAITING_FOR_DATA)
 
 
 def recreate_lost_replicas(txn: PlanningTransaction, service: Service, place: Place) -> list[Task]:
-    """Place at most one lost replica anew and return its task. The status of the others says what they wait for."""
+    """Place at most one lost replica and return its task. The status of the others says what they wait for."""
     waiting = (task for task in _wanted(txn, service) if task.id in txn.unassigned)
     replicas = (_Replica(txn, service, task) for task in waiting if task.status.waiting_for in _HELD_BY_DATA)
     lost = [replica for replica in replicas if replica.is_lost()]
@@ -81,7 +81,7 @@ class _Replica:
         return any(self._has_left(copy.node_id) for _, copy in self._copies)
 
     def due_ns(self) -> int:
-        """Return when the longest wait of its volumes ends. Nobody waits for a removed node."""
+        """Return when the longest wait of its volumes ends. A removed node is not waited for."""
         wait_ns = max(duration_ns(recreation.after) for recreation in self._service.spec.recreations)
         return max((missed_since_ns(node) + wait_ns for node in self._down_nodes()), default=0)
 
@@ -111,7 +111,8 @@ class _Replica:
     def report(self, outlook: str) -> None:
         """Put a sentence before the reason that this plan's scheduler has given."""
         status = self.task.status
-        self._txn.set_waiting(self.task, status.waiting_for, f"{outlook} {status.err}")
+        reason = outlook if outlook.endswith(status.err) else f"{outlook} {status.err}"
+        self._txn.set_waiting(self.task, status.waiting_for, reason)
 
     @cached_property
     def _copies(self) -> list[tuple[Volume, Copy]]:
