@@ -2326,11 +2326,14 @@ class MoveVolumesRequest(_message.Message):
     TARGET_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     """a node"""
     source: _builtins.str
     """needed if several nodes have data"""
     request_id: _builtins.str
+    ignore_budget: _builtins.bool
+    """stop the tasks even if that exceeds a disruption budget"""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -2340,10 +2343,11 @@ class MoveVolumesRequest(_message.Message):
         target: _builtins.str = ...,
         source: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "source", b"source", "target", b"target", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ignore_budget", b"ignore_budget", "request_id", b"request_id", "source", b"source", "target", b"target", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -63,7 +63,14 @@ def drain_nodes(
         for volume in (client.volumes.get(name) for move in preview.moves for name in move.volumes):
             require(client, "update", "volume", volume.anonymous.service or name_of(volume))
         for move in preview.moves:  # before the drain, so that a failed move leaves its service running
-            move_volumes(session, move.volumes, move.target, move.source, replace(wait, detach=False))
+            move_volumes(
+                session,
+                move.volumes,
+                move.target,
+                move.source,
+                replace(wait, detach=False),
+                ignore_budget=ignore_budget,
+            )
         preview = client.node_changes.preview_edit(names, set_drain)
         warn_of(preview)
     elif preview.moves:

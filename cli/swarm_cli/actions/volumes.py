@@ -21,10 +21,12 @@ _POLL_INTERVAL_S = 0.1
 _LEFTOVER_TIMEOUT_S = 15.0
 
 
-def move_volumes(session: Session, names: Sequence[str], node: str, source: str, wait: Wait) -> None:
+def move_volumes(
+    session: Session, names: Sequence[str], node: str, source: str, wait: Wait, *, ignore_budget: bool = False
+) -> None:
     """Move volumes to a node, and wait until their services run there."""
     client = session.client
-    if (move_id := client.volumes.move(names, node, source)) and not wait.detach:
+    if (move_id := client.volumes.move(names, node, source, ignore_budget=ignore_budget)) and not wait.detach:
         with goes_on_when_interrupted():
             moved = follow_move(client, names, move_id, wait.timeout_s, quiet=wait.quiet)
         wait_for(session, services_of(client, moved), wait)

@@ -24,6 +24,7 @@ from swarm_cli.flags.common import (
     check_filter,
     each,
     format_option,
+    ignore_budget_option,
     list_options,
     object_filter,
     reading_options,
@@ -156,8 +157,11 @@ def inspect(names: tuple[str, ...]) -> None:
 def ps(names: tuple[str, ...], **options: Any) -> None:
     """List the tasks of services."""
     client = current().client
-    ids = [client.services.get(name).id for name in names]
-    show_tasks(current(), client.tasks.list(service_ids=ids), **options)
+    services = [client.services.get(name) for name in names]
+    show_tasks(current(), client.tasks.list(service_ids=[found.id for found in services]), **options)
+    for found in services:
+        if found.update_status.blocked_by:
+            warn(f"The update of {found.spec.annotations.name} waits. {found.update_status.blocked_by}.")
 
 
 @service.command("logs")
@@ -350,11 +354,12 @@ def pause(name: str) -> None:
 
 @service.command("resume")
 @click.argument("name", type=SERVICE, metavar="SERVICE")
+@ignore_budget_option
 @wait_options
-def resume(name: str, detach: bool, quiet: bool, timeout_s: float) -> None:
+def resume(name: str, ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Resume a service's paused update."""
     session = current()
-    resumed = session.client.services.resume(name)
+    resumed = session.client.services.resume(name, ignore_budget=ignore_budget)
     echo(resumed.spec.annotations.name)
     wait_for(session, [resumed.id], Wait(detach, quiet, timeout_s))
 

@@ -12,7 +12,7 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import task_names
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
-from swarm_cli.flags.common import each, format_option, wait_options
+from swarm_cli.flags.common import each, format_option, ignore_budget_option, wait_options
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.template import is_template, print_with, scope_of
@@ -47,8 +47,9 @@ def inspect(ids: tuple[str, ...]) -> None:
 
 @task.command("restart")
 @_ids
+@ignore_budget_option
 @wait_options
-def restart(ids: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
+def restart(ids: tuple[str, ...], ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Replace tasks with new ones in the same slots.
 
     The new task may run on another node. 'swarm-cli service restart' replaces all tasks of a service.
@@ -58,7 +59,7 @@ def restart(ids: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
 
     def act(name: str) -> None:
         found = get_task(session, name)
-        session.client.services.restart(found.service_id, [found.id])
+        session.client.services.restart(found.service_id, [found.id], ignore_budget=ignore_budget)
         echo(found.id)
         services.append(found.service_id)
 

@@ -26,6 +26,7 @@ from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import (
     each,
     filter_option,
+    ignore_budget_option,
     is_dangling,
     list_options,
     object_filter,
@@ -186,8 +187,11 @@ def _remove_all(names: list[str], *, force: bool, node: str = "") -> None:
     default="",
     help="Node to move from, if the volume has data on several.",
 )
+@ignore_budget_option
 @wait_options
-def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bool, timeout_s: float) -> None:
+def move(
+    names: tuple[str, ...], node: str, source: str, ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float
+) -> None:
     """Move volumes, and the tasks that use them, to another node.
 
     The tasks stop, the data is copied and verified, and the tasks start on NODE. If the move fails, they restart on the
@@ -195,7 +199,7 @@ def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bo
     """
     if not names:  # click would say that VOLUME is missing
         raise click.UsageError(f"Name the volume and then the node, as in 'swarm-cli volume move {node} NODE'")
-    move_volumes(current(), names, node, source, Wait(detach, quiet, timeout_s))
+    move_volumes(current(), names, node, source, Wait(detach, quiet, timeout_s), ignore_budget=ignore_budget)
     echo("\n".join(names))
 
 

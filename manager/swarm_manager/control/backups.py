@@ -21,12 +21,13 @@ from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.backup_checks import require_target
+from swarm_manager.control.budget_checks import refuse_over_budget
 from swarm_manager.control.permitted import require, sees
 from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
 from swarm_manager.core.backups.doubts import with_accepted
-from swarm_manager.core.backups.moments import join_runs, taken_together
+from swarm_manager.core.backups.moments import join_runs, resting_tasks, taken_together
 from swarm_manager.core.backups.policies import (
     Covered,
     covered_copies,
@@ -101,7 +102,7 @@ class BackupsRpcs(ServicerBase):
                 raise RefusedError(REHEARSAL)
             reply = RunBackupsResponse()
             for group in _groups(view, set(map(data_name, request.volumes))):
-                _ask_for(view, changes, group, request.target, reply)
+                _ask_for(view, changes, group, request, reply)
             return reply
 
         return await write(self._store, request, RunBackupsResponse, decide)
@@ -182,7 +183,7 @@ def _groups(view: View, names: set[str]) -> list[list[Covered]]:
 
 
 def _ask_for(
-    view: View, changes: ChangeSetBuilder, group: list[Covered], target: str, reply: RunBackupsResponse
+    view: View, changes: ChangeSetBuilder, group: list[Covered], request: RunBackupsRequest, reply: RunBackupsResponse
 ) -> None:
     now_s = changes.wall_ns // SECOND_NS
     begun: list[BackupSeries] = []
@@ -191,15 +192,21 @@ def _ask_for(
         require(view, ["update"], VOLUME.noun, series.spec.owner)
         # Without a policy no one has said which backups may go.
         policy = copy_of(covered.policy or with_defaults(view, BackupPolicy(keep=BackupRetention(last=MAX_KEPT))))
-        policy.target = target or policy.target
+        policy.target = request.target or policy.target
         require_target(view, policy, f"The backup of {name_of(series)}")
         if series.HasField("run"):
             reply.earlier.append(series.id)
+            if request.ignore_budget and not series.run.ignores_budget:  # it may be waiting for the budget
+                series.run.ignores_budget = True
+                changes.update(series)
         else:
             begin(series, policy, covered.service, new_id(), now_s)
+            series.run.ignores_budget = request.ignore_budget
             begun.append(series)
         reply.run_ids[series.id] = series.run.id
     join_runs(begun)
+    if begun and request.volumes and not request.ignore_budget:  # a run of all must not fail for one service
+        refuse_over_budget(view, resting_tasks(view, begun), "RunBackups", name_of(begun[0]))
     for series in begun:
         changes.update(series)
 

@@ -1,4 +1,4 @@
-"""Warns of replicas without their service's data, whichever request adds them."""
+"""Warns of replicas without their service's data, and of a budget for all replicas, whichever request makes them."""
 
 from itertools import islice
 
@@ -13,6 +13,7 @@ from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
 from swarm_api.store_pb2 import ChangeSet
 
+from swarm_manager.control.budget_checks import budget_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.state.snapshot import View
@@ -31,4 +32,5 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
         if change.kind == SERVICE.number:
             before = view.services.get(change.id, Service()).spec.replicated
             warnings += new_replica_warnings(after, change.object.service, before.replicas or before.stopped_replicas)
+            warnings += budget_warnings(view.services.get(change.id, Service()).spec, change.object.service.spec)
     reply.warnings.extend(islice(dict.fromkeys(warnings), _MAX_WARNINGS))

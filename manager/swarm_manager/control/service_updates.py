@@ -11,6 +11,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import Remedy, Share, TaskState
 
+from swarm_manager.core.orchestrate.budget import has_budget
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.orchestrate.spec_changes import (
@@ -165,6 +166,17 @@ def resumed(service: Service, who: str, at: Timestamp) -> Service:
     changed.update_status.state = running
     changed.update_status.resumed_at.CopyFrom(at)
     changed.update_status.message = f"{_WORDS[running]} resumed by {who or 'a user'}"
+    return changed
+
+
+def past_budget(view: View, service: Service, at: Timestamp) -> Service:
+    """Return the service with its present update free to stop tasks while others are unavailable."""
+    if not has_budget(view, service):
+        raise RefusedError(f"Service {service.spec.annotations.name} has no disruption budget to ignore.")
+    changed = copy_of(service)
+    changed.update_status.ignores_budget = True
+    changed.update_status.blocked_by = ""
+    changed.update_status.resumed_at.CopyFrom(at)
     return changed
 
 

@@ -27,6 +27,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
 from swarm_manager.control.backup_checks import backup_warnings
+from swarm_manager.control.budget_checks import refuse_over_budget
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import needs_consent
 from swarm_manager.control.permitted import find, require, select, visible
@@ -35,6 +36,7 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_logins import with_login
 from swarm_manager.control.service_updates import (
+    past_budget,
     paused,
     promoted,
     requested_canary,
@@ -46,6 +48,7 @@ from swarm_manager.control.service_updates import (
     with_spec,
 )
 from swarm_manager.control.writes import write
+from swarm_manager.core.orchestrate.budget import charged
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import ns
@@ -106,6 +109,8 @@ class ServiceRpcs(PreparingServicer):
 
     async def UpdateService(self, request: UpdateServiceRequest) -> UpdateServiceResponse:
         """Give a service another spec or an earlier one, or pause, resume or promote its update."""
+        if request.ignore_budget and request.command not in (request.COMMAND_RESUME, request.COMMAND_RESTART):
+            raise BadRequestError("ignore_budget is for a resume or a restart only.")
         prepared = await self._prepare(request)
         if prepared.are_images_pending:
             return UpdateServiceResponse(images_pending=True)
@@ -122,6 +127,8 @@ class ServiceRpcs(PreparingServicer):
                 return UpdateServiceResponse(service=service)
             if (command := _COMMANDS.get(request.command)) is not None:
                 changed = command(service, caller_name(), at)
+                if request.ignore_budget:
+                    changed = past_budget(snapshot, changed, at)
             elif request.rollback:
                 changed = rolled_back(service, request.rollback_to, at)
                 changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service))
@@ -170,6 +177,11 @@ def _restart_tasks(
         stopping[task.id] = restarted_task(service, task)
         if task.stands_in and (old := snapshot.tasks.get(task.replaces)) is not None and is_wanted(old):
             stopping[old.id] = restarted_task(service, old)  # or it would run on when its node returns
+    running = [snapshot.tasks[task_id] for task_id in stopping]
+    if not request.ignore_budget:
+        refuse_over_budget(snapshot, running, "UpdateService", service.spec.annotations.name)
+    for disrupted in charged(snapshot, running):
+        changes.follow(disrupted)
     for task in stopping.values():
         changes.follow(task)
 

@@ -28,6 +28,7 @@ from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
 from swarm_api.types_pb2 import FoundData, Mount, Remedy
 
+from swarm_manager.control.budget_checks import refuse_over_budget
 from swarm_manager.control.permitted import described, find, require, sees
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import refuse_taken_name
@@ -44,7 +45,7 @@ from swarm_manager.control.volume_checks import (
 )
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
-from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
+from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move, writers
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
@@ -180,6 +181,7 @@ def _move(
     named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
     target = target_node(view, request.target)
     move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
+    move.ignores_budget = request.ignore_budget
     for volume in named.values():
         require(view, ["update"], VOLUME.noun, name_of(volume))
         refuse_folder(volume)
@@ -206,6 +208,8 @@ def _move(
     for service, why in obstacles(view, moving):
         reason = why if sees(view)(service) else "could not follow"
         raise RefusedError(f"Nothing is moved to {view.name_of_node(target)}: {described(view, service)} {reason}.")
+    if not request.ignore_budget:
+        refuse_over_budget(view, writers(view, moving), "MoveVolumes", name_of(moving[0]))
     return MoveVolumesResponse(move_id=move.id)
 
 

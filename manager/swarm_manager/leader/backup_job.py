@@ -20,10 +20,11 @@ from swarm_api.text.durations import duration
 
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
 from swarm_manager.core.backups.doubts import note_doubts
-from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments
+from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments, resting_tasks
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
+from swarm_manager.core.orchestrate.budget import Blocked, blocked, charged
 from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -39,6 +40,8 @@ _MAX_ATTEMPTS = 3
 _MAX_WARNINGS = 5
 _CONNECT_S = 15  # nodes take a moment to find a new leader
 _POLL_INTERVAL_S = 0.05
+_BUDGET_POLL_INTERVAL_S = 1.0
+_BUDGET_PATIENCE_S = 600  # for a member to become ready, as after its own backup
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{8,64}")  # it comes from a node, and becomes an argument of restic
 
 
@@ -87,6 +90,7 @@ class BackupJob:
     group: Sequence[BackupSeries]
     stopped: set[tuple[str, str]] = field(default_factory=set)  # the copies, by name and node, whose tasks must not run
     _records: dict[str, BackupRecord] = field(default_factory=dict)  # of what is stored so far, by the series' id
+    _blocked: Blocked | None = None
 
     def __post_init__(self) -> None:
         self._id = job_id(self.group[0])
@@ -98,18 +102,19 @@ class BackupJob:
         await change_series(self.store, self.term, [series.id for series in self.group], self._count_attempt)
         why = ""
         try:
-            async with asyncio.timeout(timeout_s):
-                await self._take()
+            async with asyncio.timeout(timeout_s) as limit:
+                await self._take(limit)
         except TimeoutError:
             why = f"The backup took more than {duration(timeout_s)}; check the target, or raise 'timeout' in x-backup."
         except (BackupError, ManagerError, ResticError) as error:
             why = str(error)
         await commit(self.store, self.term, partial(self._end, why))
 
-    async def _take(self) -> None:
+    async def _take(self, limit: asyncio.Timeout) -> None:
         if self.group[0].run.attempts >= _MAX_ATTEMPTS:
             raise BackupError(f"The leader changed {_MAX_ATTEMPTS} times during the backup; check the managers.")
         targets = [await self._ready_target(series) for series in self.group]
+        await self._await_budgets(limit)
         now_ns = ns(self.store.clock.read().now)
         sources = {series.id: source_of(self.store.snapshot, series, now_ns) for series in self.group}
         await self._stop_tasks()
@@ -183,6 +188,37 @@ class BackupJob:
             warnings=[warning[:MAX_PROBLEM_LENGTH] for warning in stored.warnings[:_MAX_WARNINGS]],
         )
 
+    async def _await_budgets(self, limit: asyncio.Timeout) -> None:
+        """Wait until the tasks may rest. Replicas take turns, so the wait does not count for the backup's `limit`."""
+        clock = asyncio.get_running_loop().time
+        left_s = (limit.when() or 0) - clock()
+        limit.reschedule(None)
+        waiting_since = clock()
+        while True:
+            await commit(self.store, self.term, self._hold_tasks)
+            if self._blocked is None:
+                break
+            if self._blocked.awaits_backup:
+                waiting_since = clock()
+            elif clock() > waiting_since + _BUDGET_PATIENCE_S:
+                raise BackupError(f"{self._blocked}; run the backup again later, or have it ignore the budget.")
+            await asyncio.sleep(_BUDGET_POLL_INTERVAL_S)
+        limit.reschedule(clock() + left_s)
+
+    def _hold_tasks(self, view: View, changes: ChangeSetBuilder) -> None:
+        """Take the tasks from their budgets, or note what is in the way."""
+        group = self._uncancelled(view)
+        tasks = resting_tasks(view, group)
+        is_forced = any(series.run.ignores_budget for series in group)
+        self._blocked = None if is_forced else blocked(view, tasks)
+        services = [] if self._blocked else charged(view, tasks)
+        for service in services:
+            changes.update(service)
+        for series in group:  # a former leader's hold ends too, or two backups could wait for each other
+            if series.run.holds_tasks != bool(services):
+                series.run.holds_tasks = bool(services)
+                changes.update(series)
+
     async def _stop_tasks(self) -> None:
         stopping = [series for series in self.group if series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP]
         names = [name_of(ready_copy(self.store.snapshot, series).volume) for series in stopping]
@@ -233,14 +269,18 @@ class BackupJob:
 
     # The state
 
+    def _uncancelled(self, view: View) -> list[BackupSeries]:
+        """Return copies of the series that still have this job's runs."""
+        stored = filter(None, (view.backup_series.get(series.id) for series in self.group))
+        return [copy_of(series) for series in stored if job_id(series) == self._id]
+
     def _count_attempt(self, series: BackupSeries) -> None:
         if job_id(series) == self._id:
             series.run.attempts += 1
 
     def _end(self, why: str, view: View, changes: ChangeSetBuilder) -> None:
         """End the runs that were not cancelled meanwhile; with a reason, as failed."""
-        stored = filter(None, (view.backup_series.get(series.id) for series in self.group))
-        group = [copy_of(series) for series in stored if job_id(series) == self._id]
+        group = self._uncancelled(view)
         records = {series_id: copy_of(record) for series_id, record in self._records.items()}
         if not why:
             note_doubts(group, records)

@@ -20,16 +20,18 @@ from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
+from swarm_manager.core.orchestrate.budget import blocked, charged
 from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
 from swarm_manager.core.schedule.copies import (
     BLOCKED,
     copy_on,
 )
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.leader.data_finder import identify
-from swarm_manager.leader.jobs import Job, Jobs, NodeLine
+from swarm_manager.leader.jobs import Job, Jobs, NodeLine, commit
 from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
@@ -157,7 +159,23 @@ class VolumeMover:
             news[volume.id] = VolumeMove(
                 phase=VolumeMove.PHASE_STOPPING, source_copy_id=found.id[: len(move.id)], size_bytes=found.size_bytes
             )
-        await self._note(move, news)
+        await commit(self._store, self._term, partial(self._stop_writers, move.id, news))
+
+    def _stop_writers(
+        self, move_id: str, news: Mapping[str, VolumeMove], view: View, changes: ChangeSetBuilder
+    ) -> None:
+        """End the checks. The budgets are asked again, as the checks may have taken minutes."""
+        volumes = [copy_of(volume) for volume in self._moving(move_id)]
+        if not volumes or volumes[0].move.source_node_id not in view.nodes:
+            return
+        tasks = writers(view, volumes)
+        if not volumes[0].move.ignores_budget and blocked(view, tasks):
+            raise RefusedError("A disruption budget no longer lets its tasks stop; move it again to see why.")
+        for volume in volumes:
+            volume.move.MergeFrom(news[volume.id])
+            volume.move.message = ""
+        for changed in (*volumes, *charged(view, tasks)):
+            changes.update(changed)
 
     async def _refuse_missing(self, volumes: Sequence[Volume]) -> None:
         """The target's copy becomes the volume, so it must not be made from another one of the same name."""

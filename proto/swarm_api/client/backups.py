@@ -59,9 +59,9 @@ class Backups:
                 add_verdict(status)
         return listed
 
-    def run(self, volumes: Sequence[str] = (), *, target: str = "") -> RunBackupsResponse:
+    def run(self, volumes: Sequence[str] = (), *, target: str = "", ignore_budget: bool = False) -> RunBackupsResponse:
         """Start backups of these volumes and folders, or of all with a schedule, without waiting for them."""
-        request = RunBackupsRequest(volumes=volumes, target=target, request_id=new_id())
+        request = RunBackupsRequest(volumes=volumes, target=target, ignore_budget=ignore_budget, request_id=new_id())
         return self._connection.call_on(lambda channel: BackupsStub(channel).RunBackups, request)
 
     def accept(self, volume: str, snapshot_id: str = "") -> BackupRecord:

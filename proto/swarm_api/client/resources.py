@@ -255,17 +255,21 @@ class Services(Collection[Service, ServiceSpec]):
         """Pause the current update or rollback."""
         return self._command(name, api.UpdateServiceRequest.COMMAND_PAUSE)
 
-    def resume(self, name: str) -> Service:
-        """Resume a paused update or rollback."""
-        return self._command(name, api.UpdateServiceRequest.COMMAND_RESUME)
+    def resume(self, name: str, *, ignore_budget: bool = False) -> Service:
+        """Resume a paused update or rollback; with `ignore_budget`, also one that a disruption budget holds up."""
+        return self._command(name, api.UpdateServiceRequest.COMMAND_RESUME, ignore_budget=ignore_budget)
 
     def promote(self, name: str) -> Service:
         """Update all tasks to the version of the service's canary."""
         return self._command(name, api.UpdateServiceRequest.COMMAND_PROMOTE)
 
-    def restart(self, name: str, task_ids: Sequence[str] = (), *, grace_s: int | None = None) -> Service:
+    def restart(
+        self, name: str, task_ids: Sequence[str] = (), *, grace_s: int | None = None, ignore_budget: bool = False
+    ) -> Service:
         """Replace the service's tasks as an update would, or only these, without a change of the spec."""
-        return self._command(name, api.UpdateServiceRequest.COMMAND_RESTART, task_ids, grace_s)
+        return self._command(
+            name, api.UpdateServiceRequest.COMMAND_RESTART, task_ids, grace_s, ignore_budget=ignore_budget
+        )
 
     def _command(
         self,
@@ -273,9 +277,16 @@ class Services(Collection[Service, ServiceSpec]):
         command: api.UpdateServiceRequest.Command.ValueType,
         task_ids: Sequence[str] = (),
         grace_s: int | None = None,
+        *,
+        ignore_budget: bool = False,
     ) -> Service:
         request = api.UpdateServiceRequest(
-            id=name, command=command, task_ids=task_ids, stop_grace_period=_duration(grace_s), request_id=new_id()
+            id=name,
+            command=command,
+            task_ids=task_ids,
+            ignore_budget=ignore_budget,
+            stop_grace_period=_duration(grace_s),
+            request_id=new_id(),
         )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
 

@@ -45,12 +45,14 @@ class Volumes(Collection[Volume, VolumeSpec]):
         if not self._connection.has_version(Release(0, 3)):
             place_volume(self._connection, name, node)
 
-    def move(self, names: Iterable[str], target: str, source: str = "") -> str:
+    def move(self, names: Iterable[str], target: str, source: str = "", *, ignore_budget: bool = False) -> str:
         """Start to move volumes to a node, and return the id in their `move`; empty if there is nothing to copy.
 
         PreconditionError when one is moving already, or its tasks could not follow.
         """
-        request = api.MoveVolumesRequest(volumes=names, target=target, source=source, request_id=new_id())
+        request = api.MoveVolumesRequest(
+            volumes=names, target=target, source=source, ignore_budget=ignore_budget, request_id=new_id()
+        )
         return str(self._call("MoveVolumes", request).move_id)
 
     def cancel_move(self, name: str) -> None:

@@ -13,6 +13,7 @@ from swarm_api.text.sizes import size
 
 from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError
+from swarm_cli.flags.common import ignore_budget_option
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
@@ -21,19 +22,22 @@ from swarm_cli.session import current
 @click.argument("volumes", nargs=-1, metavar="[VOLUME]...")
 @click.option("--target", default="", metavar="NAME", help="Target (default: that of each volume's schedule).")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait for the backups.")
-def run(volumes: tuple[str, ...], target: str, detach: bool) -> None:
+@ignore_budget_option
+def run(volumes: tuple[str, ...], target: str, detach: bool, ignore_budget: bool) -> None:
     """Back up volumes and data folders now.
 
     Without a name, back up all that have a schedule. The backups go on if you interrupt the command.
     """
     backups = current().client.backups
-    started = backups.run(volumes, target=target)
+    started = backups.run(volumes, target=target, ignore_budget=ignore_budget)
     if detach:
         echo(f"Started {len(started.run_ids) - len(started.earlier)}, already under way {len(started.earlier)}.")
         return
     ended = {series.id: series for series in backups.wait(started.run_ids)}
     if started.earlier:  # these may lack what was written just before this command
-        again = backups.run([name_of(ended[series_id]) for series_id in started.earlier], target=target)
+        again = backups.run(
+            [name_of(ended[series_id]) for series_id in started.earlier], target=target, ignore_budget=ignore_budget
+        )
         ended |= {series.id: series for series in backups.wait(again.run_ids)}
     for series in ended.values():
         if series.records and not series.last.error:

@@ -1,15 +1,17 @@
 """Backups of one moment: data that a service mounts together under `stop` or `pause` are stored and kept together."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest
+from swarm_api.objects_pb2 import Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
 from swarm_manager.core.backups.restore_places import mounted_together
+from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -37,6 +39,12 @@ def join_runs(group: Sequence[BackupSeries]) -> None:
 def job_id(series: BackupSeries) -> str:
     """Return what the runs of one moment share; it is empty for a series without a run."""
     return series.run.moment_id or series.run.id
+
+
+def resting_tasks(view: View, group: Iterable[BackupSeries]) -> list[Task]:
+    """Return the tasks that the runs of these series stop or pause."""
+    resting = (series for series in group if series.run.policy.consistency)
+    return [task for series in resting for task in tasks_with(view, name_of(series), series.spec.node_id)]
 
 
 def in_one_pause(requests: Sequence[StoreSnapshotRequest]) -> StoreSnapshotRequest:

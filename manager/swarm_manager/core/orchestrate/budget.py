@@ -16,7 +16,7 @@ from itertools import count, islice
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING, Remedy
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.reconciler import SlotKey, created_ns, slot_key
@@ -27,6 +27,7 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
 _MAX_NAMED = 3
+_IN_BACKUP = "is held for a backup"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,11 @@ class Blocked:
     service: Service
     stopping: int  # how many of its slots would go down
     unavailable: Mapping[SlotKey, str]  # the other slots that count, as `unavailable` gives them
+
+    @property
+    def awaits_backup(self) -> bool:
+        """Whether a backup holds one of the slots, which it gives back within its own time limit."""
+        return any(clause.endswith(_IN_BACKUP) for clause in self.unavailable.values())
 
     def __str__(self) -> str:
         budget = self.service.spec.max_unavailable
@@ -87,6 +93,18 @@ def has_budget(view: View, service: Service) -> bool:
     return any(member.spec.max_unavailable for member in (service, *sidecars))
 
 
+def way_past(service: Service) -> Remedy:
+    """Return what a user can do about an update that a budget holds up."""
+    name = name_of(service)
+    return Remedy(
+        action="It continues when enough tasks are available. Bring them back, or raise the budget.",
+        cli=f"wait, or go ahead with 'swarm-cli service resume --ignore-budget {name}'",
+        rpc="UpdateService",
+        target=name,
+        field="ignore_budget",
+    )
+
+
 def _with_disruption(service: Service) -> Service:
     changed = copy_of(service)
     changed.disruptions += 1
@@ -134,25 +152,27 @@ def _why_down(view: View, task: Task) -> str:
         return "has ended"
     if not is_assigned(task):
         return "has no node"
-    if view.node_is_gone(task.node_id):
-        return f"is on node {view.name_of_node(task.node_id)}, which is down"
     if task.desired_state > TASK_STATE_RUNNING or has_lost_partner(view, task):
         return "is stopping"
     if task.status.container.paused:
         return "is paused"
-    return "" if view.is_known_to_run(task) else "is not ready"
+    return "" if view.is_ready(task) else "is not ready"
 
 
 def _why_taken(view: View, task: Task) -> str:
-    """Return what may end the task at any moment without asking again, or an empty text."""
+    """Return what has taken the task away or may do so without asking again, or an empty text."""
+    if not is_assigned(task) and task.replaces in view.tasks:  # it may wait for its predecessor's node or data
+        task = view.tasks[task.replaces]
     node = view.nodes.get(task.node_id)
     if node is None:
         return ""
+    if view.node_is_gone(node.id):
+        return f"is on node {view.name_of_node(node.id)}, which is down"
     if node.spec.availability == NODE_AVAILABILITY_MAINTENANCE:
         return f"is on node {view.name_of_node(node.id)}, which is in maintenance"
     holding = (series for series in view.backup_series.values() if series.run.holds_tasks)
     if any(series.spec.node_id == node.id and name_of(series) in local_data(task, node) for series in holding):
-        return "is held for a backup"
+        return _IN_BACKUP
     if must_release_volume(view, task, node):
         return "is held for work on its data"
     partner = view.tasks.get(task.shares_network_of)

@@ -111,7 +111,7 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
     if is_healthy(newest):
         for old in wanted[:-1]:
             # Its successor serves, but its sidecars end with it.
-            if not eviction_blocked(reconciler.txn, old):
+            if reconciler.service.update_status.ignores_budget or not eviction_blocked(reconciler.txn, old):
                 reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     for task in slot.wanted():
         is_needed = task.id == newest.id or reconciler.is_held(task)

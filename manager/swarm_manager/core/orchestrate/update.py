@@ -12,6 +12,8 @@ A slot that is down for any reason counts against the parallelism, so no healthy
 Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
 members that need each other would never become healthy one by one.
 
+A task stops only if the disruption budgets allow it (see `budget`).  That wait is no failure, and has no time limit.
+
 With start first, a new task may not fit on any node next to the old one (host ports, reservations).  If it would fit
 without the old one, that slot changes to stop first and the update status says so: otherwise it would wait forever.
 A slot also stops first if both tasks would write one local volume or folder, unless the service allows the overlap.
@@ -41,6 +43,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.availability import is_down, runs, was_failing
+from swarm_manager.core.orchestrate.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import order_of_moving, replace
@@ -65,6 +68,7 @@ from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 IN_PROGRESS = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY, UpdateStatus.STATE_ROLLBACK_STARTED})
 _REPLACING = IN_PROGRESS - {UpdateStatus.STATE_CANARY}
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
+_USUAL_START_NS = seconds_ns(60)
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
 
@@ -82,12 +86,17 @@ class Update:
     def __init__(self, reconciler: ServiceReconciler) -> None:
         self._reconciler = reconciler
         self._is_outdated = reconciler.is_outdated
+        self._is_budget_spent = False
         rules = NodeRules(reconciler.service)
         filled = ((slot, newest) for slot in reconciler.in_order() if (newest := slot.newest()) is not None)
         self._slots = [(slot, task) for slot, task in filled if not is_left_out(reconciler.txn, rules, task)]
 
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
+        self._take_step()
+        self._note_budget()
+
+    def _take_step(self) -> None:
         if not self._is_in_progress() or self._is_stopped_by_failures():
             return
         self._stop_blocking_tasks()
@@ -112,7 +121,7 @@ class Update:
             limit = len(self._slots)
         down = self._down - self._tolerated()
         down_after_update = down - {slot.key for slot, _, _ in due}
-        taken = set(busy)
+        taken = busy - self._passed_over()
         for slot, task, is_update in due:
             if len(taken) >= limit:
                 return
@@ -130,6 +139,8 @@ class Update:
 
     def _tolerated(self) -> set[SlotKey]:
         """Return the slots whose failures the update's settings allow, or that failed for good before a resume."""
+        if self._status.ignores_budget:
+            return self._down
         if self._config.failure_action == UpdateConfig.FAILURE_ACTION_CONTINUE:
             return {slot.key for slot, _ in self._slots if self._was_tried(slot)}
         resumed_ns = ns(self._status.resumed_at)
@@ -219,12 +230,24 @@ class Update:
     def _is_busy(self, slot: Slot, task: Task) -> bool:
         """Whether the slot's new task does not run yet, or the delay after it has not passed."""
         replaced = slot.tasks.get(task.replaces)
-        if replaced is None or self._is_away(task) or not self._is_update_step(replaced, task):
+        if replaced is None or self._is_away(task):
             return False
+        if not self._is_update_step(replaced, task):
+            return self._is_in_earlier_delay(slot)
+        if is_wanted(replaced) and not self._may_stop([replaced]):
+            return True
         if is_live(task) and task.status.state < TASK_STATE_RUNNING and not self._is_failure(task):
             return True
         delay_ends_ns = ns(task.status.timestamp) + duration_ns(self._config.delay)
         return self._reconciler.must_wait(delay_ends_ns)
+
+    def _is_in_earlier_delay(self, slot: Slot) -> bool:
+        """Say whether the delay still runs that began with the slot's first new task. A crash does not shorten it."""
+        if not (delay_ns := duration_ns(self._config.delay)):
+            return False
+        updated = filter(self._is_of_update, slot.history())
+        starts_ns = [ns(task.status.running_since) for task in updated if task.status.HasField("running_since")]
+        return bool(starts_ns) and self._reconciler.must_wait(min(starts_ns) + delay_ns)
 
     def _is_update_step(self, old: Task, new: Task) -> bool:
         """Whether the update made one task replace the other, rather than a failure or a move."""
@@ -237,7 +260,13 @@ class Update:
         not_before_ns = earliest_start_ns(slot, service.spec.task.restart, or_superseded(service, is_outdated))
         if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
             return False
-        replace(self._reconciler, slot, task, self._order(slot, is_update=is_update), is_update=is_update)
+        if self._is_budget_spent and self._reconciler.txn.is_ready(task):  # each question reads all slots
+            return False
+        order = self._order(slot, is_update=is_update)
+        if order == UpdateConfig.ORDER_STOP_FIRST and not self._may_stop(slot.wanted()):
+            self._is_budget_spent = True
+            return False
+        replace(self._reconciler, slot, task, order, is_update=is_update)
         return True
 
     def _order(self, slot: Slot, *, is_update: bool) -> UpdateConfig.Order.ValueType:
@@ -278,6 +307,8 @@ class Update:
                 continue
             txn = self._reconciler.txn
             if (waits_for_node(new) or needs_address_of(txn, new, old)) and fits_without(txn, new, old):
+                if not self._may_stop([old]):
+                    continue
                 place = f"slot {new.slot}" if new.slot else f"node {node_name(txn.nodes[new.node_id])}"
                 message = (
                     f"update in progress; {place} stops first, because its new task does not fit next to the old one"
@@ -285,6 +316,44 @@ class Update:
                 self._set_status(self._status.state, f"{message}: {new.status.err}", continues=True)
                 self._reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
                 free -= 1
+
+    # The disruption budget
+
+    def _may_stop(self, tasks: list[Task]) -> bool:
+        return self._status.ignores_budget or not blocked(self._reconciler.txn, tasks)
+
+    def _passed_over(self) -> set[SlotKey]:
+        """Return the slots that a forced update does not wait for: they were down by then, or get no node."""
+        if not self._status.ignores_budget:
+            return set()
+        forced_ns = ns(self._status.resumed_at)
+        stuck = (slot for slot, task in self._slots if created_ns(task) < forced_ns or task.status.waiting_for)
+        return {slot.key for slot in stuck} & self._down
+
+    def _note_budget(self) -> None:
+        reconciler = self._reconciler
+        is_bound = self._status.state in _REPLACING and not self._status.ignores_budget
+        why = self._why_blocked() if is_bound and has_budget(reconciler.txn, reconciler.service) else ""
+        if why != self._status.blocked_by:
+            reconciler.service = copy_of(reconciler.service)
+            reconciler.service.update_status.blocked_by = why
+            reconciler.txn.put(OBJECT_KIND_SERVICE, reconciler.service)
+
+    def _why_blocked(self) -> str:
+        """Return why the next task may not stop. A short wait for a task that starts is only the usual pace."""
+        txn = self._reconciler.txn
+        for slot, task in self._slots:
+            if slot.newest() is not task:  # replaced just now
+                return ""
+            if slot.tasks.get(task.replaces, task).status.state in _FAILURES:  # each try of a crash loop is new
+                continue
+            is_on_its_way = task.status.state < TASK_STATE_RUNNING and not task.status.waiting_for
+            if is_on_its_way and self._reconciler.must_wait(created_ns(task) + _USUAL_START_NS):
+                return ""
+        outlasting = [old for slot, _ in self._slots for old in slot.wanted()[:-1]]
+        due = [task for _, task, _ in self._due()]
+        serving = list(filter(txn.is_ready, outlasting + due))
+        return str(blocked(txn, serving[:1]) or "")
 
     # Failures
 
@@ -375,12 +444,14 @@ class Update:
         if starts:
             status.started_at.CopyFrom(self._reconciler.txn.now)
             status.ClearField("resumed_at")
+            status.ignores_budget = False
         elif state not in _PAUSED and not continues:
             status.completed_at.CopyFrom(self._reconciler.txn.now)
             new.ClearField("canary")
             if not new.rollout.stalled:
                 del new.rollout.held[:]
         if state not in (*_PAUSED, *_REPLACING):
+            status.ignores_budget = False
             new.ClearField("restart_asked_at")
         self._reconciler.service = new
         self._reconciler.txn.put(OBJECT_KIND_SERVICE, new)

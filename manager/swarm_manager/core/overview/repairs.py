@@ -26,7 +26,7 @@ from swarm_manager.core.state.snapshot import View
 
 _OF_ABSENT_NODES = ("node_down", "node_disconnected", "node_left")
 _OF_FAILED_RELEASES = OF_CRASHES | {"update_paused", "planning", "route_failing"}
-_OF_WRONG_SPECS = ("no_address", "port", "rolled_back", "route_closed", "route_hidden", "route_down")
+_OF_WRONG_SPECS = ("no_address", "port", "rolled_back", "update_blocked", "route_closed", "route_hidden", "route_down")
 _BY_REMEDY = {
     "RenewRouteCertificate": Repair.ACTION_RENEW_CERTIFICATE,
     "SetAcme": Repair.ACTION_SET_ACME,

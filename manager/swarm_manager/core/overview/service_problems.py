@@ -10,6 +10,7 @@ from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
+from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.reconciler import slot_key
 from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
@@ -49,6 +50,8 @@ def service_problems(
             yield _of_tasks(view, min(hit, key=lambda trouble: slot_key(trouble.task)), len(hit) - 1)
     if progress.verdict == progress.VERDICT_UPDATE_PAUSED:
         yield _paused_update(view, service, progress.reason)
+    elif service.update_status.blocked_by:
+        yield _blocked_update(service)
     elif now_ns < rollback_news_ends_ns(service):
         yield _rollback(view, service)
 
@@ -153,6 +156,17 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
         reason=sentence(reason),
         remedy=way_back(view, service) or alone,
         log_task_id=_with_log(view, failures),
+    )
+
+
+def _blocked_update(service: Service) -> Problem:
+    what = "rollback" if service.update_status.state == UpdateStatus.STATE_ROLLBACK_STARTED else "update"
+    return Problem(
+        kind="update_blocked",
+        severity=SEVERITY_WARNING,
+        title=f"The {what} of {name_of(service)} waits for unavailable tasks",
+        reason=sentence(service.update_status.blocked_by),
+        remedy=way_past(service),
     )
 
 

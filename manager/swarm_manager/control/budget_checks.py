@@ -1,0 +1,40 @@
+"""What a request is told about disruption budgets."""
+
+from collections.abc import Iterable, Iterator
+
+from swarm_api.objects_pb2 import Task
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.permitted import sees
+from swarm_manager.core.orchestrate.budget import blocked
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+
+
+def refuse_over_budget(view: View, tasks: Iterable[Task], rpc: str, target: str) -> None:
+    """Raise RefusedError unless the tasks may stop now. The request of `rpc` has the field `ignore_budget`."""
+    if obstacle := blocked(view, tasks):
+        raise RefusedError(
+            str(obstacle) if sees(view)(obstacle.service) else "The budget of another service cannot spare its tasks",
+            Remedy(
+                action="Try again when the budget allows it, or ignore the budget.",
+                cli="try again when the budget allows it, or go ahead with --ignore-budget",
+                rpc=rpc,
+                target=target,
+                field="ignore_budget",
+            ),
+        )
+
+
+def budget_warnings(before: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+    """Warn if the change leaves the service with a budget that protects nothing."""
+    if _covers_all(spec) and not _covers_all(before):
+        yield (
+            f"The disruption budget of {spec.annotations.name} lets all its tasks stop at once; give it more replicas "
+            f"than {spec.max_unavailable}."
+        )
+
+
+def _covers_all(spec: ServiceSpec) -> bool:
+    return 0 < spec.replicated.replicas <= spec.max_unavailable
