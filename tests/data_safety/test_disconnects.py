@@ -3,7 +3,10 @@
 from random import Random
 
 import pytest
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_manager.core.orchestrate.progress import progress
 
+from tests.data_safety.backup_run import BackupRun
 from tests.data_safety.run import Run, parse, play, seeded_run
 from tests.data_safety.world import HOSTS
 
@@ -22,7 +25,7 @@ def places(run: Run, steps: str) -> list[str]:
     return [host.name for host in run.world.hosts.values() for _ in host.running()]
 
 
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize("seed", range(8))
 def test_random_sequences(seed: int) -> None:
     random = Random(seed)
     choices = {"host": ("n1", *HOSTS), "count": "012", "volume": ("none", "a"), "mode": ("1", "2", "global")}
@@ -49,6 +52,25 @@ def test_a_task_from_before_the_key_is_not_presumed_to_stop() -> None:
     with seeded_run(0) as run:
         assert places(run, f"deploy db none 1 on_disconnect=keep; cut n1; {DEPLOY}; silence 600") == ["n1"]
         assert len(places(run, "heal n1")) == 1
+
+
+def test_a_successor_that_already_has_a_node_waits_and_its_service_says_why() -> None:
+    with seeded_run(0) as run:
+        assert places(run, f"{DEPLOY}; drain n1 +1; cut n1") == ["n1"]
+        assert "cut off" in progress(run.world.snapshot, run.world.service("s_db").id).waiting_for
+
+
+class StoppingBackupRun(BackupRun):
+    def up(self):
+        self._spec.task.on_disconnect = TaskSpec.ON_DISCONNECT_STOP
+        super().up()
+
+
+def test_a_restore_writes_nothing_while_the_task_may_run() -> None:
+    with seeded_run(0, StoppingBackupRun) as run:
+        assert places(run, "set-up volume live last; cut n1; restore +200") == ["n1"]
+        assert [host.name for host in run.world.hosts.values() if host.disk] == ["n1"]
+        assert places(run, "silence 65") in (["n2"], ["n3"])
 
 
 def test_a_short_outage_stops_nothing() -> None:

@@ -23,7 +23,7 @@ services:
     image: busybox:local
     command: [sh, -c, 'while :; do date +%s >> /times/$$TASK; sleep 0.2; done']
     environment: {{TASK: '{{{{.Task.ID}}}}'}}
-    volumes: ['FOLDER:/times']
+    volumes: [{{type: bind, source: 'FOLDER', target: /times}}]
     stop_grace_period: 2s
     deploy:
       x-on-disconnect: stop

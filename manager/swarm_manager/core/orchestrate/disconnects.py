@@ -23,6 +23,7 @@ from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REMOVE
 
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.reconciler import is_end_awaited
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import merge_reports
@@ -84,7 +85,7 @@ class DisconnectWaits:
         if service_id not in self._unwanted:
             tasks = self._view.tasks_of_service(service_id).values()
             self._unwanted[service_id] = [
-                task for task in tasks if not is_wanted(task) and self._view.is_end_awaited(task)
+                task for task in tasks if not is_wanted(task) and is_end_awaited(self._view, task)
             ]
         return self._unwanted[service_id]
 
@@ -110,7 +111,7 @@ def _has_same_slot(old: Task, new: Task) -> bool:
 
 
 def _precedes(old: Task, new: Task) -> bool:
-    """Say whether the new task may be taking the old one's place, and is not meant to run beside it."""
+    """Say whether the new task may be taking the old one's place, and is not meant to run alongside it."""
     if _has_same_slot(old, new):
         return True
     if is_wanted(old):

@@ -27,7 +27,7 @@ from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.own_dependencies import taken_back
-from swarm_manager.core.orchestrate.reconciler import Slot, Test, restart_policy, slot_key
+from swarm_manager.core.orchestrate.reconciler import Slot, Test, is_end_awaited, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.orchestrate.start_order import update_waits_for
@@ -298,4 +298,6 @@ def _from_previous(view: View, task: Task) -> str:
         return previous.status.err
     is_waited_for = task.desired_state < TASK_STATE_RUNNING < previous.desired_state
     node = view.nodes.get(previous.node_id)
+    if is_waited_for and is_end_awaited(view, previous) and view.node_is_gone(previous.node_id):
+        return "the previous task may still run on a node that is cut off"
     return f"the previous task is still stopping on {node_name(node)}" if is_waited_for and node is not None else ""

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task, Volume
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
@@ -15,8 +16,9 @@ from swarm_manager.core.orchestrate.task_template import or_superseded, outdated
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.volumes import has_local_data
-from swarm_manager.core.state.objects import is_healthy
+from swarm_manager.core.state.objects import is_assigned, is_healthy, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, timestamp
 
 #: Identifies a slot within its service: its number, or the node of a global service's task.
@@ -64,6 +66,13 @@ def slot_key(task: Task) -> SlotKey:
 def created_ns(task: Task) -> int:
     """When the task was created, in nanoseconds since the epoch."""
     return ns(task.meta.created_at)
+
+
+def is_end_awaited(view: View, task: Task) -> bool:
+    """Say whether the task's end is worth waiting for: its node will report it, or ends it on a disconnect."""
+    if not is_live(task) or not is_assigned(task):
+        return False
+    return stops_on_disconnect(task.spec) or not view.node_is_gone(task.node_id)
 
 
 class ServiceReconciler:
@@ -244,7 +253,7 @@ class ServiceReconciler:
         return not any(self._is_stopping(other) for other in slot.tasks.values() if other.id != task.id)
 
     def _is_stopping(self, task: Task) -> bool:
-        return task.desired_state > TASK_STATE_RUNNING and self.txn.is_end_awaited(task)
+        return task.desired_state > TASK_STATE_RUNNING and is_end_awaited(self.txn, task)
 
 
 def restart_policy(service: Service) -> RestartPolicy:

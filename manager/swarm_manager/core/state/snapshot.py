@@ -39,14 +39,13 @@ from swarm_api.objects_pb2 import (
     Volume,
 )
 from swarm_api.route_certificates_pb2 import Certificate
-from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
 from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.core.state.bounded_log import BoundedLog
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeFacts, NodeLoad
-from swarm_manager.core.state.objects import is_assigned, is_live, is_serving
+from swarm_manager.core.state.objects import is_serving
 
 Tasks = Map[str, Task]
 _NO_TASKS: Tasks = Map()
@@ -152,12 +151,6 @@ class View:
         """Whether the node was removed or is down, so that what runs on it is unknown."""
         node = self.nodes.get(node_id)
         return node is None or node.status.state == NODE_STATE_DOWN
-
-    def is_end_awaited(self, task: Task) -> bool:
-        """Say whether the task's end is worth waiting for: its node will report it, or ends it on a disconnect."""
-        if not is_live(task) or not is_assigned(task):
-            return False
-        return stops_on_disconnect(task.spec) or not self.node_is_gone(task.node_id)
 
     def is_known_to_run(self, task: Task) -> bool:
         """Whether the task runs and is meant to. That is unknown while its node is gone or disconnected."""
