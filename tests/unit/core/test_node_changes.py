@@ -10,6 +10,7 @@ from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_PAUSE,
     Mount,
     NodeAvailability,
+    RestartPolicy,
 )
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
@@ -103,6 +104,18 @@ def test_volumes_of_one_task_move_together_and_moves_are_spread() -> None:
     moves = list(evacuation(cluster.snapshot, changes, impact(cluster.snapshot, changes).stranded))
     assert sorted(list(move.volumes) for move in moves) == [["data", "wal"], ["spool"]]
     assert {move.target for move in moves} == {"n2", "n3"}
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize("condition", [RestartPolicy.CONDITION_ANY, RestartPolicy.CONDITION_NONE])
+def test_sidecars_follow_their_partners(replicas: int, condition: RestartPolicy.Condition.ValueType) -> None:
+    sidecar = service_spec("sidecar", replicas=replicas, networks=("service:vpn",))
+    sidecar.task.restart.condition = condition
+    cluster = all_on_n1(service_spec("vpn", replicas=replicas), sidecar)
+    cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    cluster.run(60)
+    assert cluster.nodes_of("sidecar") == cluster.nodes_of("vpn")
+    assert drain_verdict(cluster.snapshot, "n1", bool).verdict == WaitDrainedResponse.VERDICT_DRAINED
 
 
 def test_a_task_that_waited_before_does_not_block_a_drain() -> None:

@@ -122,7 +122,8 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
 def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
     """Replace tasks on nodes that are down or removed. One that may run on gets a stand-in (see `outages`)."""
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
-    if lost and reconciler.restart_of(lost[-1]).condition == RestartPolicy.CONDITION_NONE:
+    is_evicted = any(_leaves_with_partner(reconciler.txn, task) for task in lost)  # a move is no restart
+    if lost and not is_evicted and reconciler.restart_of(lost[-1]).condition == RestartPolicy.CONDITION_NONE:
         for task in lost:  # never started again, so it stays as it is while its node may return
             if task.node_id not in reconciler.txn.nodes and not stops_on_disconnect(task.spec):
                 reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
