@@ -778,6 +778,7 @@ class PreviewNodeChangesResponse(_message.Message):
     STOPPING_TASKS_FIELD_NUMBER: _builtins.int
     QUORUM_WARNINGS_FIELD_NUMBER: _builtins.int
     BLOCKERS_FIELD_NUMBER: _builtins.int
+    DELAYS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each volume or folder that tasks could no longer reach"""
@@ -806,6 +807,10 @@ class PreviewNodeChangesResponse(_message.Message):
     def blockers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each disruption budget that forbids the changes now"""
 
+    @_builtins.property
+    def delays(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """if none does: a sentence for each that lets no task move yet"""
+
     def __init__(
         self,
         *,
@@ -816,10 +821,11 @@ class PreviewNodeChangesResponse(_message.Message):
         stopping_tasks: _abc.Iterable[_builtins.str] | None = ...,
         quorum_warnings: _abc.Iterable[_builtins.str] | None = ...,
         blockers: _abc.Iterable[_builtins.str] | None = ...,
+        delays: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "delays", b"delays", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,13 +26,14 @@ def warn_of(preview: PreviewNodeChangesResponse) -> None:
         warn(warning)
 
 
-def check_budgets(blockers: Sequence[str], *, ignore_budget: bool) -> None:
+def check_budgets(blockers: Sequence[str], delays: Sequence[str] = (), *, ignore_budget: bool) -> None:
     """Raise CliError if the managers say that disruption budgets forbid a change; only warn if they are ignored."""
     if blockers and not ignore_budget:
         cause = " ".join(blockers).removesuffix(".")
         raise CliError(f"{cause}; try again when the budget allows it, or go ahead with --ignore-budget.")
-    for blocker in blockers:
-        warn(blocker)
+    warnings = blockers if ignore_budget else delays
+    for warning in warnings:
+        warn(warning)
 
 
 def show_moves(preview: PreviewNodeChangesResponse) -> None:
@@ -75,7 +76,8 @@ def drain_nodes(
         warn_of(preview)
     elif preview.moves:
         echo(f"To move the volumes, run 'swarm-cli node drain --move-volumes {' '.join(names)}'.", err=True)
-    check_budgets(preview.blockers, ignore_budget=ignore_budget)  # of all nodes, before the first is drained
+    # All nodes are judged together, so that a refusal leaves none drained.
+    check_budgets(preview.blockers, preview.delays, ignore_budget=ignore_budget)
     for name in names:
         client.nodes.edit(name, set_drain, ignore_budget=ignore_budget)
     for name in names:

@@ -143,7 +143,7 @@ def update(
         spec.annotations.labels.update(label_add)
 
     preview = current().client.node_changes.preview_edit([name], change, accept=accept)
-    check_budgets(preview.blockers, ignore_budget=ignore_budget)
+    check_budgets(preview.blockers, preview.delays, ignore_budget=ignore_budget)
     warn_of(preview)
     show_moves(preview)
     current().client.nodes.edit(name, change, accept=accept, ignore_budget=ignore_budget)

@@ -27,7 +27,7 @@ def review(view: View, changes: ChangeSetBuilder) -> None:
             " ".join(blockers(view, nodes, sees(view))).removesuffix("."),
             Remedy(
                 action="Try again when the budget allows it, or ignore the budget.",
-                cli="try again when the budget allows it, or go ahead with --ignore-budget",
+                cli="try again when the budget allows it, or use swarm-cli's --ignore-budget",
                 rpc="RemoveNode" if nodes[node_id] is None else "UpdateNode",
                 target=view.name_of_node(node_id),
                 field="ignore_budget",

@@ -19,7 +19,7 @@ from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.node_changes.budgets import blockers
+from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
@@ -43,6 +43,7 @@ class NodeChangeRpcs(ServicerBase):
             changes[node.id] = updated_node(node, update)
         changes |= {find(view, NODE, name).id: None for name in request.removals}
         found, is_visible = impact(view, changes), sees(view)
+        refusals = blockers(view, changes, is_visible)
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys(describe_stranded(view, stranded, is_visible) for stranded in found.stranded),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
@@ -50,7 +51,8 @@ class NodeChangeRpcs(ServicerBase):
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),
             quorum_warnings=_quorum_warnings(view, self._store.raft, changes),
-            blockers=blockers(view, changes, is_visible),
+            blockers=refusals,
+            delays=[] if refusals else delays(view, changes, is_visible),
         )
 
     async def WaitDrained(self, request: WaitDrainedRequest) -> WaitDrainedResponse:

@@ -2,9 +2,15 @@
 
 import pytest
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, Mount, NodeAvailability
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_ACTIVE,
+    NODE_AVAILABILITY_DRAIN,
+    NODE_AVAILABILITY_MAINTENANCE,
+    Mount,
+    NodeAvailability,
+)
 from swarm_manager.control.node_budget_checks import review
-from swarm_manager.core.node_changes.budgets import blockers, evicted_ids
+from swarm_manager.core.node_changes.budgets import blockers, delays, evicted_ids
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Conflict
@@ -66,6 +72,20 @@ def test_a_waiting_drain_says_why_and_can_be_forced() -> None:
     cluster.put(node)
     cluster.plan()
     assert all(task.node_id != "n1" for task in cluster.wanted("db"))
+
+
+def test_a_drain_that_cannot_begin_is_announced() -> None:
+    cluster = spread(on_shared_storage())
+    assert not delays(cluster.snapshot, change(cluster, "n1"), bool)
+    cluster.set_availability("n2", NODE_AVAILABILITY_MAINTENANCE)
+    [sentence] = delays(cluster.snapshot, change(cluster, "n1"), bool)
+    assert "n2, which is in maintenance" in sentence
+    cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    cluster.run(60)
+    assert "n1" in cluster.nodes_of("db")
+    cluster.set_availability("n2", NODE_AVAILABILITY_ACTIVE)
+    cluster.run(60)
+    assert "n1" not in cluster.nodes_of("db")
 
 
 def test_a_member_stays_with_its_sidecar_if_another_fails_after_the_drain_was_accepted() -> None:

@@ -58,13 +58,13 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
 
 
 def _waits_for_budgets(view: View, tasks: list[Task], sees: Callable[[Stored], bool]) -> dict[str, str]:
-    """Return why tasks wait for their turn to leave, by id. One that has a successor waits for that instead."""
+    """Return why tasks wait for their turn to leave, by id, unless they wait for a successor."""
     reasons = {}
     for task in filter(is_wanted, tasks):
-        obstacle = eviction_blocked(view, task)
-        fellows = view.tasks_of_service(task.service_id).values()
-        if obstacle and not any(other.replaces == task.id and is_wanted(other) for other in fellows):
-            reasons[task.id] = describe_blocked(obstacle, sees)
+        if obstacle := eviction_blocked(view, task):
+            fellows = filter(is_wanted, view.tasks_of_service(task.service_id).values())
+            if all(view.is_ready(successor) for successor in fellows if successor.replaces == task.id):
+                reasons[task.id] = describe_blocked(obstacle, sees)
     return reasons
 
 

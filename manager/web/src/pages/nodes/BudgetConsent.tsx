@@ -2,15 +2,15 @@ import type { PreviewNodeChangesResponse } from "@proto/control_pb";
 import { useState } from "preact/hooks";
 import { Checkbox, Notice } from "@/ui";
 
-/** Tracks whether the user overrides the disruption budgets that forbid a change. Consent ends when they change. */
+/** Tracks whether the user overrides the disruption budgets in the way of a change. A new reason needs new consent. */
 export function useBudgetConsent(preview?: PreviewNodeChangesResponse) {
   const [agreedTo, setAgreedTo] = useState<string>();
-  const blockers = preview?.blockers.join(" ") ?? "";
+  const blockers = preview ? [...preview.blockers, ...preview.delays].join(" ") : "";
   const ignoreBudget = agreedTo === blockers;
   return {
     blockers,
     ignoreBudget,
-    isBlocked: blockers !== "" && !ignoreBudget,
+    isBlocked: Boolean(preview?.blockers.length) && !ignoreBudget,
     agree: (agrees: boolean) => setAgreedTo(agrees ? blockers : undefined),
   };
 }
@@ -19,7 +19,7 @@ export function BudgetConsent({ blockers, ignoreBudget, agree }: ReturnType<type
   if (!blockers) return null;
   return (
     <>
-      <Notice tone="error" title="A disruption budget forbids this now">
+      <Notice tone="error" title="A disruption budget is in the way">
         {blockers}
       </Notice>
       <Checkbox label="Ignore the budget" hint="The service may stop working." value={ignoreBudget} onChange={agree} />
