@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from tests.e2e.week import commands, faults
+from tests.e2e.week import annex, commands, faults
 from tests.e2e.week.play import Step
 
 _CHANGES = (
@@ -31,12 +31,17 @@ _UPSETS = (
     commands.restore_the_database,
     commands.restore_the_folder,
 )
+_IN_THE_ANNEX = (
+    annex.drain_and_update_with_a_lagging_member,
+    annex.lose_a_member_until_it_is_recreated,
+    annex.cut_off_the_only_writer,
+)
 #: No order may fail during these.
 UNNOTICED = {*_CHANGES, *_BAD_RELEASES, *_ATTEMPTS, *_WAYS_OUT, faults.kill_the_leader}
 
 
 def steps_of(seed: int) -> list[Step]:
-    """Return seven steps, four of them around a failed deploy. Ten consecutive seeds play every kind of step."""
+    """Return eight steps, four of them around a failed deploy. Ten consecutive seeds play every kind of step."""
     chance = random.Random(seed)
 
     def in_turn(steps: Sequence[Step], seeds_each: int = 1) -> Step:
@@ -50,6 +55,7 @@ def steps_of(seed: int) -> list[Step]:
         [in_turn(_CHANGES + _FAULTS_IN_RELEASES)],
         [chance.choice(_CHANGES + _FAULTS_IN_RELEASES)],
         [chance.choice(_UPSETS)],
+        [in_turn(_IN_THE_ANNEX)],
     ]
     chance.shuffle(parts)
     return [step for part in parts for step in part]
