@@ -20,11 +20,11 @@ from swarm_cli.commands.service_running import port, restart, start, stop
 from swarm_cli.commands.service_versions import diff, history, rollback
 from swarm_cli.errors import InputError
 from swarm_cli.flags import service as flags
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import (
     check_filter,
     each,
     format_option,
-    ignore_budget_option,
     list_options,
     object_filter,
     reading_options,

@@ -12,7 +12,8 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import task_names
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
-from swarm_cli.flags.common import each, format_option, ignore_budget_option, wait_options
+from swarm_cli.flags.budget import ignore_budget_option
+from swarm_cli.flags.common import each, format_option, wait_options
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.template import is_template, print_with, scope_of

@@ -23,10 +23,10 @@ from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.errors import CliError, InputError
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import (
     each,
     filter_option,
-    ignore_budget_option,
     is_dangling,
     list_options,
     object_filter,

@@ -13,7 +13,7 @@ from swarm_api.text.sizes import size
 
 from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import ignore_budget_option
+from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
