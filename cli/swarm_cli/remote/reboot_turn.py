@@ -92,7 +92,7 @@ class Turn:
         stage = self.node.reboot.stage
         earlier = self.node.reboot.availability if stage > NodeReboot.STAGE_DUE else self.node.spec.availability
         steps = []
-        if stage <= NodeReboot.STAGE_DUE:
+        if stage <= NodeReboot.STAGE_MOVING:
             steps.append(Step("begin its turn", self._begin, is_change=False))
         if stage <= NodeReboot.STAGE_WITHDRAWN:
             away = "drain" if earlier == NODE_AVAILABILITY_DRAIN else "maintenance"

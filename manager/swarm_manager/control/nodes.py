@@ -23,6 +23,7 @@ from swarm_manager.control.permitted import find, select
 from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.warnings import node_warnings
 from swarm_manager.core.node_changes.budgets import evicted_ids
+from swarm_manager.core.node_changes.reboot_turn import interrupt_turn
 from swarm_manager.core.state.node_names import holder_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -137,6 +138,8 @@ def updated_node(node: Node, request: UpdateNodeRequest) -> Node:
     """Return the node as the request would leave it."""
     changed = copy_of(node)
     changed.spec.CopyFrom(request.spec)
+    if changed.spec.availability != node.spec.availability:
+        interrupt_turn(changed)
     if request.accept:
         changed.accepted.CopyFrom(claims_of(node))
         if changed.spec.hostname == own_hostname(node):  # which the managers chose

@@ -65,9 +65,12 @@ class RebootRpcs(ServicerBase):
             _refuse_out_of_turn(snapshot, node, request)
             if reason := next(obstacles(snapshot, node, request, health(self._store.raft)), ""):
                 return AdvanceRebootResponse(waiting_for=reason)
-            changes.ignores_budgets = request.ignore_budget
-            if node.reboot.stage != request.stage:
-                changes.update(at_stage(snapshot, node, request.stage, changes.now))
+            changes.ignores_budgets = request.ignore_budget or request.force
+            changed = at_stage(snapshot, node, request.stage, changes.now)
+            if changes.ignores_budgets and changed.reboot.moving_task_ids:
+                changed.forced_task_ids[:] = changed.reboot.moving_task_ids
+            if changed != node:
+                changes.update(changed)
             has_routes = bool(route_table(snapshot).routes)
             return AdvanceRebootResponse(is_routing=has_routes and is_routing(snapshot, node.id))
 
