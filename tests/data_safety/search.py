@@ -4,6 +4,7 @@ scripts/soak data --seeds 5000
 scripts/soak data --releases --seeds 1000
 scripts/soak data --backups --seeds 1000
 scripts/soak data --containers --seeds 1000
+scripts/soak data --budgets --seeds 1000
 scripts/soak data --replicas --seeds 1000
 scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; heal n1'
 """
@@ -15,7 +16,7 @@ from importlib import import_module
 from random import Random
 from typing import Any
 
-from tests.data_safety import backup_run, container_run, replica_run
+from tests.data_safety import backup_run, budget_run, container_run, replica_run
 from tests.data_safety.run import Run, Step, parse, play
 from tests.data_safety.world import HOSTS
 
@@ -65,14 +66,16 @@ def generate(
     releases: bool = False,
     backups: bool = False,
     containers: bool = False,
+    budgets: bool = False,
     replicas: bool = False,
 ) -> list[Step]:
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
     first, episodes, choices = "deploy db {volume} {mode} {option}", _EPISODES, _WORDS
-    if releases or backups or containers or replicas:
+    if releases or backups or containers or budgets or replicas:
         theme = container_run if containers else backup_run
         theme = replica_run if replicas else theme
+        theme = budget_run if budgets else theme
         theme = _releases() if releases else theme
         first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
     kinds = random.sample(episodes, random.randint(4, 12))
@@ -90,6 +93,8 @@ def kind_of(steps: list[Step]) -> type[Run]:
         return _releases().ReleaseRun
     if first == "replicate":
         return replica_run.ReplicaRun
+    if first == "members":
+        return budget_run.BudgetRun
     if first == "compose-up":
         return container_run.ContainerRun
     return backup_run.BackupRun if first == "set-up" else Run
@@ -143,6 +148,7 @@ def main() -> int:
     parser.add_argument("--backups", action="store_true", help="backups, restores, and lost nodes and clusters")
     parser.add_argument("--containers", action="store_true", help="containers of Docker's API that bind folders")
     parser.add_argument("--replicas", action="store_true", help="replicas that start empty when their node is lost")
+    parser.add_argument("--budgets", action="store_true", help="overlapping disruptions of a service with a budget")
     parser.add_argument("--steps", type=parse, help="play only this sequence")
     args = parser.parse_args()
     if args.steps:
@@ -156,6 +162,7 @@ def main() -> int:
             releases=args.releases,
             backups=args.backups,
             containers=args.containers,
+            budgets=args.budgets,
             replicas=args.replicas,
         )
         if text := check(steps, seed):

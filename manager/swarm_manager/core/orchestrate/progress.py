@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 
+from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
@@ -147,6 +148,9 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
     if service.update_status.state in _UNDER_WAY and spares_old_tasks:
         kind = "update" if service.update_status.state == UpdateStatus.STATE_UPDATING else "rollback"
         found.reason = f"{found.reason.rstrip('.')}. The {kind} waits for it, unless you raise --{kind}-parallelism."
+    if service.update_status.state in _UNDER_WAY and service.update_status.blocked_by:
+        held_up = f"{service.update_status.blocked_by}; {way_past(service).cli}"
+        found.reason = found.waiting_for = ". ".join(filter(None, (found.waiting_for.rstrip("."), held_up)))
     if service.update_status.state in _UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason

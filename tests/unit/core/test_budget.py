@@ -1,0 +1,130 @@
+"""The disruption budget in the planner."""
+
+import pytest
+from swarm_api.ids import new_id
+from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_SHUTDOWN, Mount, UpdateConfig
+from swarm_manager.control.service_updates import past_budget
+from swarm_manager.core import planner
+from swarm_manager.core.orchestrate.budget import blocked, charged, unavailable
+from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.overview.service_problems import service_problems
+from swarm_manager.core.state.objects import copy_of
+
+from tests.unit.core.simulated import SimulatedCluster, service_spec
+
+
+def members(budget=1, *, has_data=True, **update):
+    cluster = SimulatedCluster("n1", "n2", "n3")
+    spec = service_spec("db", replicas=3)
+    spec.max_unavailable = budget
+    spec.update.CopyFrom(UpdateConfig(**update))
+    if has_data:
+        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source="data", target="/data")
+    cluster.create(spec)
+    cluster.run(10)
+    return cluster
+
+
+def release(cluster):
+    spec = copy_of(cluster.service("db").spec)
+    spec.task.container.image = "app:2"
+    cluster.set_spec("db", spec)
+
+
+def updated(cluster):
+    return sorted(task.slot for task in cluster.wanted("db") if task.spec.container.image == "app:2")
+
+
+def member(cluster, slot):
+    return next(task for task in cluster.wanted("db") if task.slot == slot)
+
+
+@pytest.mark.parametrize(("budget", "at_once"), [(0, 3), (1, 1), (2, 2), (5, 3)])
+def test_the_budget_limits_an_update_of_all_at_once(budget, at_once):
+    cluster = members(budget)
+    release(cluster)
+    cluster.plan_until_done()
+    assert len(updated(cluster)) == at_once
+    assert not cluster.service("db").update_status.blocked_by
+    cluster.run(10)
+    assert updated(cluster) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("parallelism", [0, 1])
+@pytest.mark.parametrize("way_on", ["return", "force"])
+def test_an_update_replaces_what_is_down_and_then_says_why_it_waits(parallelism, way_on):
+    cluster = members(parallelism=parallelism, failure_action=UpdateConfig.FAILURE_ACTION_ROLLBACK)
+    node_id = member(cluster, 3).node_id
+    cluster.lose(node_id)
+    release(cluster)
+    cluster.run(600)
+    service = cluster.service("db")
+    found = progress(cluster.snapshot, service.id)
+    assert (updated(cluster), found.verdict) == ([3], found.VERDICT_WAITING)
+    assert f"allows 1 unavailable task, and task 3 is on node {node_id}, which is down" in found.reason
+    assert [problem.kind for problem in service_problems(cluster.snapshot, service, found, [], 0)] == ["update_blocked"]
+    if way_on == "force":
+        cluster.put(past_budget(cluster.snapshot, service, cluster.now))
+    else:
+        cluster.connect(node_id)
+    cluster.run(10)
+    assert updated(cluster) == [1, 2, 3]
+    assert not cluster.service("db").update_status.blocked_by
+
+
+def test_a_task_in_maintenance_counts_but_is_not_free_to_stop():
+    cluster = members()
+    first = member(cluster, 1)
+    cluster.set_availability(first.node_id, NODE_AVAILABILITY_MAINTENANCE)
+    assert str(blocked(cluster.snapshot, [member(cluster, 2)])).endswith("which is in maintenance")
+    assert not blocked(cluster.snapshot, [first])
+    cluster.end_task(member(cluster, 2))
+    cluster.step_workers()
+    assert blocked(cluster.snapshot, [first])
+
+
+def test_two_decisions_on_one_snapshot_conflict():
+    cluster = members(parallelism=1, delay={"seconds": 30})
+    release(cluster)
+    cluster.run(1)
+    cluster.now_ns += 60 * 10**9
+    plan = planner.plan(cluster.snapshot, cluster.now, planner.ALL, iter(new_id, ""))
+    stopping = copy_of(member(cluster, 3))
+    assert not blocked(cluster.snapshot, [stopping])
+    stopping.desired_state = TASK_STATE_SHUTDOWN
+    cluster.put(stopping, *charged(cluster.snapshot, [stopping]))
+    assert cluster.propose(plan.changes).stale
+
+
+@pytest.mark.parametrize("order", UpdateConfig.Order.values())
+def test_a_partner_keeps_the_budget_of_its_sidecar(order):
+    cluster = members(0, has_data=False, order=order)
+    sidecar = service_spec("agent", replicas=3, networks=("service:db",))
+    sidecar.max_unavailable = 1
+    cluster.create(sidecar)
+    cluster.run(10)
+    release(cluster)
+    while cluster.plan() | cluster.step_workers():
+        assert len(unavailable(cluster.snapshot, cluster.service("agent"))) <= 1
+    assert [task.spec.container.image for task in cluster.running("db")] == ["app:2"] * 3
+
+
+def test_another_budget_replaces_no_task():
+    cluster = members()
+    before = cluster.wanted("db")
+    spec = copy_of(cluster.service("db").spec)
+    spec.max_unavailable = 2
+    cluster.set_spec("db", spec)
+    cluster.run(10)
+    assert cluster.wanted("db") == before
+
+
+def test_a_crash_does_not_shorten_the_delay_of_any_service():
+    cluster = members(0, parallelism=1, delay={"seconds": 90})
+    release(cluster)
+    cluster.run(10)
+    cluster.end_task(member(cluster, 1))
+    cluster.run(70)
+    assert updated(cluster) == [1]
+    cluster.run(20)
+    assert updated(cluster) == [1, 2]
