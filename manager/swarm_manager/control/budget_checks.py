@@ -7,6 +7,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import sees
+from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.orchestrate.budget import blocked
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -15,16 +16,19 @@ from swarm_manager.errors import RefusedError
 def refuse_over_budget(view: View, tasks: Iterable[Task], rpc: str, target: str) -> None:
     """Raise RefusedError unless the tasks may stop now. The request of `rpc` has the field `ignore_budget`."""
     if obstacle := blocked(view, tasks):
-        raise RefusedError(
-            str(obstacle) if sees(view)(obstacle.service) else "The budget of another service cannot spare its tasks",
-            Remedy(
-                action="Try again when the budget allows it, or ignore the budget.",
-                cli="try again when the budget allows it, or go ahead with --ignore-budget",
-                rpc=rpc,
-                target=target,
-                field="ignore_budget",
-            ),
-        )
+        raise budget_refusal(describe_blocked(obstacle, sees(view)), rpc, target)
+
+
+def budget_refusal(cause: str, rpc: str, target: str) -> RefusedError:
+    """Return the error that offers to ignore the budget. It names the program, as Docker's clients show it too."""
+    remedy = Remedy(
+        action="Try again when the budget allows it, or ignore the budget.",
+        cli="try again when the budget allows it, or use swarm-cli's --ignore-budget",
+        rpc=rpc,
+        target=target,
+        field="ignore_budget",
+    )
+    return RefusedError(cause, remedy)
 
 
 def budget_warnings(before: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""The steps for keys that the shop does not need. Each runs annex.yaml beside it, and asks the engines."""
+"""The steps for keys that the shop does not need. Each runs annex.yaml next to it, and asks the engines."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait

@@ -1,4 +1,4 @@
-# Runs beside the shop during the steps of annex.py.
+# Runs next to the shop during the steps of annex.py.
 name: annex
 services:
   member:

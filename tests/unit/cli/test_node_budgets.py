@@ -55,3 +55,15 @@ def test_repairs_need_no_force(cluster: ServedCluster, swarm: Run) -> None:
     for command in ("update --label-add rack=2 n2", "activate n2", "drain n3", "rm n3"):
         assert swarm("node", *command.split()).code == 0
     assert len(cluster.core.running("db")) == 2
+
+
+def test_a_compromised_node_is_removed_whatever_the_budget(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.lose_node("n3")
+    removal = swarm("node", "rm", "--compromised", "n2")
+    assert "n2" not in cluster.snapshot.nodes, removal.err
+
+
+def test_a_drain_that_moves_data_takes_no_second_member(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.lose_node("n3")
+    assert "The budget of db" in swarm("node", "drain", "--move-volumes", "n2").err.splitlines()[-1]
+    assert cluster.core.nodes_of("db") == ["n1", "n2"]

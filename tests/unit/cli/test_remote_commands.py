@@ -368,6 +368,15 @@ def test_a_machine_that_a_service_needs_is_removed_after_a_question(pair: Site, 
     assert swarm("cluster", "remove", "n2", "--yes").code == 0
 
 
+def test_a_removal_that_exceeds_a_budget_needs_more_than_a_yes(pair: Site, swarm: Run) -> None:
+    swarm("service", "create", "--name=db", "--replicas=2", "--max-unavailable=1", "--mount=src=d,dst=/d", "db:1")
+    swarm("node", "update", "--availability=maintenance", "n1")
+    for consent in ("--yes", "--force"):
+        refused = swarm("cluster", "remove", "n2", consent)
+        assert (refused.code, "The budget of db" in refused.err, pair.ran("n2")) == (1, True, [])
+    assert swarm("cluster", "remove", "n2", "--yes", "--ignore-budget").code == 0
+
+
 def test_a_manager_is_removed_after_a_question_and_leaves_raft_first(pair: Site, swarm: Run) -> None:
     pair.node("n3", is_manager=True)
     pair.cluster.members["n3"] = MemberStatus("n3", "10.0.0.3:2378", voter=True, reachable=True)
