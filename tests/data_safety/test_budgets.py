@@ -10,7 +10,7 @@ from tests.data_safety.budget_run import BudgetRun
 from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
 
-SEEDS = 5  # `scripts/soak data --budgets` tries more
+SEEDS = 3  # `scripts/soak data --budgets` tries more
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))

@@ -192,6 +192,20 @@ def test_a_copy_that_passes_over_what_it_has_advances(
     nodes.ends_on("n3")
 
 
+def test_a_move_asks_the_budget_before_and_after_its_checks(swarm: Run, nodes: Nodes) -> None:
+    swarm("service", "update", "-d", "--replicas", "2", "--constraint-add", "node.id==n2", "db")
+    loose = swarm("service", "update", "-d", "--max-unavailable", "2", "--constraint-rm", "node.id==n2", "db")
+    assert "lets all its tasks stop at once" in loose.err
+    assert not move(swarm, "n3")
+    swarm("service", "update", "-d", "--max-unavailable", "1", "db")
+    nodes.lead_until(lambda: not is_moving(nodes.volume()))
+    assert "budget" in nodes.volume().move.message and nodes.writers() == ["n2", "n2"]
+    assert "2 would stop at once" in move(swarm, "n3")
+    swarm("volume", "move", "-d", "--ignore-budget", *NAMES, "n3")
+    nodes.lead_until(lambda: not is_moving(nodes.volume()))
+    assert nodes.writers() == ["n3", "n3"]
+
+
 def test_a_move_is_cancelled_at_each_step(swarm: Run, nodes: Nodes) -> None:
     """The request is decided in the middle of the leader's call, so the last ones race its commit."""
     outcomes: list[int] = []

@@ -32,6 +32,7 @@ _DELAYS_S = {
     "route_failing": (30, 120),
     "route_degraded": (60, 120),
     "replicas_missing": (300, 30),
+    "update_blocked": (300, 30),
     "channel_failing": (300, 5),
 }
 _USUAL_DELAYS_S = (30, 30)
