@@ -105,7 +105,7 @@ def _outdated(tasks: Iterable[Task]) -> dict[str, set[int]]:
     return outdated
 
 
-def _reported_state(task: Task, now_s: float) -> Cell:
+def _reported_state(task: Task, now_s: float | None) -> Cell:
     status = task.status
     state, since, style = state_name(status.state).capitalize(), status.timestamp, _STYLES.get(status.state, "yellow")
     if status.container.paused and not is_over(task):
