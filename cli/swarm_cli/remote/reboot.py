@@ -71,6 +71,7 @@ class RollingReboot:
         try:
             plan.run()
         except (MachinesError, KeyboardInterrupt):
+            self._settings.stopped.set()
             self._report_stop()
             raise
         self._spread_tasks()
@@ -96,7 +97,7 @@ class RollingReboot:
             return
         echo(f"{name}: waiting for ssh after its reboot", err=True)
         try:
-            until_it_works(lambda: self._connections.reach_again(name), self._settings.timeout_s)
+            until_it_works(lambda: self._connections.reach_again(name), self._settings)
         except MachineError as error:
             raise MachinesError({name: error}, f"Bring it back, or end the reboot with {_CANCEL}.") from error
 

@@ -40,6 +40,12 @@ class RebootSettings:
     force: bool = False
     run_id: str = field(default_factory=new_id)
     unlock_key: str = field(default="", repr=False)
+    stopped: threading.Event = field(default_factory=threading.Event)  #: Ctrl-C does not reach the thread of a step
+
+    def pause(self, seconds: float) -> None:
+        """Sleep. Raises KeyboardInterrupt as soon as the run is stopped."""
+        if self.stopped.wait(min(seconds, threading.TIMEOUT_MAX)):
+            raise KeyboardInterrupt
 
 
 def requires_reboot(machine: Machine) -> bool:
@@ -47,8 +53,9 @@ def requires_reboot(machine: Machine) -> bool:
     return machine.connection.run(_IS_REQUIRED).code == 0
 
 
-def until_it_works(attempt: Callable[[], object], timeout_s: float) -> None:
-    """Repeat what raises MachineError. Raises NotReadyError after `timeout_s` (0: no limit)."""
+def until_it_works(attempt: Callable[[], object], settings: RebootSettings) -> None:
+    """Repeat what raises MachineError. Raises NotReadyError when the time is up."""
+    timeout_s = settings.timeout_s
     deadline = time.monotonic() + timeout_s
     while True:
         try:
@@ -56,18 +63,9 @@ def until_it_works(attempt: Callable[[], object], timeout_s: float) -> None:
         except MachineError as error:
             if timeout_s and time.monotonic() > deadline:
                 raise NotReadyError(f"Still waiting after {timeout_s:g} s: {error}") from error
-            pause(_POLL_INTERVAL_S)
+            settings.pause(_POLL_INTERVAL_S)
         else:
             return
-
-
-def pause(seconds: float) -> None:
-    """Sleep in a step. After Ctrl-C it raises, because the program does not end before the step's thread does."""
-    deadline = time.monotonic() + seconds
-    while (left_s := deadline - time.monotonic()) > 0:
-        if not threading.main_thread().is_alive():
-            raise KeyboardInterrupt
-        time.sleep(min(left_s, 0.1))
 
 
 class Turn:
@@ -96,7 +94,7 @@ class Turn:
             steps.append(Step("begin its turn", self._begin, is_change=False))
         if stage <= NodeReboot.STAGE_WITHDRAWN:
             away = "drain" if earlier == NODE_AVAILABILITY_DRAIN else "maintenance"
-            steps.append(Step("move tasks and traffic away", self._withdraw, self._shown_availability(away)))
+            steps.append(Step("go out of service", self._withdraw, self._shown_availability(away)))
             if self._settings.command:
                 steps.append(Step("run the command", self._run_command, self.machine.connection.shown(self._script())))
         if stage <= NodeReboot.STAGE_BOOTING:
@@ -132,7 +130,7 @@ class Turn:
         boot_id = self._stored().boot_id
         self._ask_for_reboot(boot_id)
         say("Waiting for it to boot.")
-        until_it_works(lambda: self._check_booted(boot_id), self._settings.timeout_s)
+        until_it_works(lambda: self._check_booted(boot_id), self._settings)
         self.is_rebooted = True
 
     def _ask_for_reboot(self, boot_id: str) -> None:
@@ -165,13 +163,15 @@ class Turn:
 
     def _wait_for_manager(self, say: Say) -> None:
         """Unlock the machine's manager, and wait until it has applied what the leader has committed."""
+        committed = 0  # read once: in a busy cluster, a follower is always a little behind
 
         def missing(client: Client) -> str:
+            nonlocal committed
             if self._settings.unlock_key:
                 with contextlib.suppress(PreconditionError):  # it is not locked
                     client.unlock(self._settings.unlock_key)
             try:
-                committed = client.nodes.list().version
+                committed = committed or client.nodes.list().version
                 return "Its manager is catching up." if client.info(stale=True).applied_index < committed else ""
             except PreconditionError:  # for a moment after it took the key
                 return "Its manager is locked."
@@ -182,7 +182,7 @@ class Turn:
     def _wait_for_balancers(self, say: Say) -> None:
         if self._is_routing and self._settings.balancer_wait_s:
             say(f"Load balancers get {self._settings.balancer_wait_s:g} s to notice.")
-            pause(self._settings.balancer_wait_s)
+            self._settings.pause(self._settings.balancer_wait_s)
 
     def _advance(self, stage: NodeReboot.Stage.ValueType, say: Say) -> None:
         settings = self._settings
@@ -191,6 +191,7 @@ class Turn:
         )
 
         def missing(client: Client) -> str:
+            settings.pause(0)  # a run that is stopped begins no further stage
             answer = client.reboots.advance(request)
             self._is_routing = answer.is_routing
             return answer.waiting_for
