@@ -15,6 +15,8 @@ from testbed.process import wait_until
 from testbed.swarm import Swarm
 from tests.e2e.conftest import formed
 
+pytestmark = pytest.mark.timeout(600)
+
 TIMEOUT_S = 25
 #: The shell is the first process, so it ignores the stop signal. All hosts have the same clock.
 COMPOSE = f"""
