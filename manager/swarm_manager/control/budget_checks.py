@@ -1,4 +1,4 @@
-"""What a request is told about disruption budgets."""
+"""Refusals and warnings about disruption budgets."""
 
 from collections.abc import Iterable, Iterator
 

@@ -72,6 +72,19 @@ def test_an_update_replaces_what_is_down_and_then_says_why_it_waits(parallelism,
     assert not cluster.service("db").update_status.blocked_by
 
 
+def test_a_forced_update_still_waits_for_what_it_has_stopped_itself():
+    cluster = members(parallelism=1)
+    cluster.lose(member(cluster, 3).node_id)
+    spec = copy_of(cluster.service("db").spec)
+    spec.task.container.image = "app:2"
+    spec.task.resources.reservations.memory_bytes = 2**50
+    cluster.set_spec("db", spec)
+    cluster.run(10)
+    cluster.put(past_budget(cluster.snapshot, cluster.service("db"), cluster.now))
+    cluster.run(10)
+    assert updated(cluster) == [1, 3]
+
+
 def test_a_task_in_maintenance_counts_but_is_not_free_to_stop():
     cluster = members()
     first = member(cluster, 1)

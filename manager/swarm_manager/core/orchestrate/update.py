@@ -12,7 +12,7 @@ A slot that is down for any reason counts against the parallelism, so no healthy
 Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
 members that need each other would never become healthy one by one.
 
-A task stops only if the disruption budgets allow it (see `budget`).  That wait is no failure, and has no time limit.
+A task stops only if the disruption budgets allow it (see `budget`).  The update waits for that without failing.
 
 With start first, a new task may not fit on any node next to the old one (host ports, reservations).  If it would fit
 without the old one, that slot changes to stop first and the update status says so: otherwise it would wait forever.
@@ -323,12 +323,16 @@ class Update:
         return self._status.ignores_budget or not blocked(self._reconciler.txn, tasks)
 
     def _passed_over(self) -> set[SlotKey]:
-        """Return the slots that a forced update does not wait for: they were down by then, or get no node."""
+        """Return the slots that a forced update does not wait for: they were down by then, or had no node."""
         if not self._status.ignores_budget:
             return set()
         forced_ns = ns(self._status.resumed_at)
-        stuck = (slot for slot, task in self._slots if created_ns(task) < forced_ns or task.status.waiting_for)
-        return {slot.key for slot in stuck} & self._down
+
+        def was_down(slot: Slot, task: Task) -> bool:
+            old = slot.tasks.get(task.replaces, task)
+            return created_ns(task) < forced_ns or not old.node_id or self._reconciler.txn.node_is_gone(old.node_id)
+
+        return {slot.key for slot, task in self._slots if was_down(slot, task)}
 
     def _note_budget(self) -> None:
         reconciler = self._reconciler
