@@ -234,7 +234,7 @@ class FakeLeader(DispatcherServicer):
             self.heartbeats += 1
             self.applied_sequence = one.applied_sequence
             self.changed.set()
-            yield HeartbeatResponse()
+            yield HeartbeatResponse(confirmed=one.confirm)
             if self.ends_heartbeats:
                 self.ends_heartbeats = False
                 return

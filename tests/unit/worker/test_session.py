@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.manager_link.channels import ChannelPool, reason_of
+from swarm_worker.manager_link.contact import since_boot_s
 from swarm_worker.manager_link.heartbeats import MAX_TIMEOUTS
 from swarm_worker.manager_link.session import Session
 from swarm_worker.tasks.agent import Agent
@@ -97,6 +98,18 @@ async def test_changes_are_applied_as_they_arrive(tmp_path: Path) -> None:
         await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_SHUTDOWN)
         assert "signal c-t1 SIGTERM" in worker.engine.calls
         assert len(leader.requests) == 1
+
+
+async def test_a_task_that_stops_on_a_disconnect_ends_after_a_long_silence(tmp_path: Path) -> None:
+    leader, task = FakeLeader(), make_task()
+    task.spec.on_disconnect = task.spec.ON_DISCONNECT_STOP
+    leader.full = [assigned(task)]
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING)
+        worker.agent.contact.confirm(since_boot_s() - 49)
+        await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_FAILED)
+        assert "signal c-t1 SIGTERM" in worker.engine.calls
+        assert leader.reports[-1].status.disconnected
 
 
 async def test_a_follower_names_the_leader(tmp_path: Path) -> None:
