@@ -96,7 +96,7 @@ class Facts:
 
     @property
     def boot_id(self) -> str:
-        """The id that the kernel makes anew at each boot."""
+        """The id that the kernel chooses at each boot."""
         return self.identity.partition(" ")[0]
 
     @staticmethod

@@ -61,6 +61,13 @@ def test_http_redirects_unless_a_route_answers_it(proxy, app):
     assert [proxy.get("two.test", scheme=name).seen["route"] for name in proxy.ports] == ["insecure", "secure"]
 
 
+def test_a_node_that_is_about_to_reboot_fails_its_health_check_but_serves(proxy, app):
+    proxy.serve(route("a", app), [Assignment(key="withdrawn", withdrawn=True)])
+    assert proxy.get("any/.well-known/raftswarm/health").status == 503
+    answer = proxy.get("a.test")
+    assert (answer.status, answer.headers["connection"]) == (200, "close")
+
+
 def test_the_proxy_answers_health_and_challenges_itself(proxy):
     proxy.serve(route("a", closed=True))
     for scheme in proxy.ports:

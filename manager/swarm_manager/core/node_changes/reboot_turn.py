@@ -124,7 +124,7 @@ def _live_tasks(view: View, node: Node) -> list[Task]:
 
 
 def _quorum(view: View, node: Node, members: Sequence[Health]) -> Iterator[str]:
-    """One or two managers lose their quorum in any case, which the user was told."""
+    """One or two managers lose their quorum in any case, as `downtime` warns."""
     voters = [member for member in members if member.voter]
     others = [member for member in voters if member.node_id != node.id]
     away = sorted(view.name_of_node(member.node_id) for member in others if member.unreachable_s)
