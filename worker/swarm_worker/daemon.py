@@ -126,7 +126,8 @@ async def _serve(settings: Config) -> None:
     gc.enable()
     await stopping.wait()
     following.cancel()
-    with_machine = await asyncio.to_thread(is_shutting_down, if_unanswered=False)  # a doubt must not stop containers
+    # systemd is busiest during a shutdown, and a doubt must not stop containers.
+    with_machine = await asyncio.to_thread(is_shutting_down, if_unanswered=False, timeout_s=15)
     log.info("stopping with the machine" if with_machine else "stopping; containers keep running")
     await server.stop(0.5)
     if node.services and with_machine:
