@@ -12,7 +12,7 @@ services:
       - sh
       - -c
       - >-
-        test -e /data/founder || { echo $$TASK > /data/founder; busybox fsync /data/founder /data; };
+        test -e /data/founder || { echo $$TASK > /data/founder; sync /data/founder /data; };
         echo $$TASK > /tmp/index.html;
         exec busybox httpd -f -h /tmp
     volumes:
