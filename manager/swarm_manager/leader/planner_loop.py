@@ -23,6 +23,7 @@ import structlog
 from swarm_api.ids import new_id
 from swarm_api.runtime.latencies import Latencies
 
+from swarm_manager.core.orchestrate.budget import repeated_charges
 from swarm_manager.core.orchestrate.dirty import dirty_ids, scheduled
 from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, split_dirty
 from swarm_manager.core.state.objects import copy_of
@@ -205,7 +206,9 @@ class PlannerLoop:
 
     async def _commit(self, decided: Plan, term: int) -> bool:
         """Whether the whole plan was committed; the rest was based on stale state."""
-        for changes in split_changes(decided.changes):
+        versions: dict[str, int] = {}  # of the services with a budget that the plan has written so far
+        for part in split_changes(decided.changes):
+            changes = [*repeated_charges(self._store.snapshot, part, versions), *part]
             try:
                 outcome = await self._store.propose(change_set(changes), term)
             except OutcomeUnknownError:
@@ -217,4 +220,5 @@ class PlannerLoop:
                     return False
                 # The reason may name objects that the service's users may not see.
                 raise _PlanError(f"The state refused its plan; {_REPORT}.") from RefusedError(outcome.reason)
+            versions |= {change.id: outcome.index for change in changes if change.object.service.spec.max_unavailable}
         return True

@@ -11,6 +11,7 @@ import pytest
 from swarm_api.objects_pb2 import Network, ObjectKind, Service, Task
 from swarm_api.types_pb2 import NodeRole, NodeState, TaskState
 from swarm_manager.core import planner
+from swarm_manager.core.orchestrate.budget import blocked, charged
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
@@ -33,6 +34,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import MemberStatus
 
 from tests.sim.fake_disk import DurableFiles, FakeDisk
+from tests.unit.core.test_budget import member, members, release
 from tests.unit.manager.stores import MemoryStore, cluster, node
 
 
@@ -258,6 +260,36 @@ class TestPlanning:
         with pytest.raises(ExceptionGroup):
             await asyncio.wait_for(PlannerLoop(store).run(store.term), 5)
         assert not store.snapshot.services["s1"].planning_error
+
+
+@pytest.mark.parametrize("commits_late", [False, True])
+async def test_a_plan_in_several_entries_shares_no_budget_with_a_request(
+    store: MemoryStore, monkeypatch: pytest.MonkeyPatch, commits_late: bool
+) -> None:
+    """The request is decided after the plan's first entry, which has stopped no task yet."""
+    simulated = members()
+    release(simulated)
+    request = []
+
+    async def propose(entry: Any, _term: int) -> Any:
+        outcome = simulated.propose(entry.changes)
+        if not request:
+            task = copy_of(member(simulated, 3))
+            assert not blocked(simulated.snapshot, [task])
+            task.desired_state = TaskState.TASK_STATE_SHUTDOWN
+            request.extend(map(simulated.change, [task, *charged(simulated.snapshot, [task])]))
+            if not commits_late:
+                simulated.commit(request)
+        return outcome
+
+    monkeypatch.setattr(planner_loop, "split_changes", lambda changes: ([change] for change in changes))
+    monkeypatch.setattr(store, "propose", propose)
+    monkeypatch.setattr(MemoryStore, "snapshot", property(lambda _: simulated.snapshot), raising=False)
+    decided = planner.plan(simulated.snapshot, simulated.now, planner.ALL, iter("abc"))
+    is_committed = await PlannerLoop(store)._commit(decided, store.term)
+    simulated.propose(request)
+    assert len(simulated.running("db")) == 2
+    assert is_committed == commits_late
 
 
 async def test_sessions_are_woken_by_what_concerns_their_node(store: MemoryStore) -> None:

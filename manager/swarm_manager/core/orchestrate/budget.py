@@ -6,16 +6,18 @@ Theory of operation
     is ready, costs nothing.  Sidecars stop with their partners, so their budgets count too.
 
     Two decisions on one snapshot could spend the same allowance, as they write different objects.  So the commit of a
-    stop also writes the service (`charged`): the second one conflicts, and is decided again.
+    stop also writes the service (`charged`): the second one conflicts, and is decided again.  A plan
+    that takes several entries does so in each one that stops a task (`repeated_charges`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
 
-from swarm_api.kinds import SERVICE, name_of
+from swarm_api.kinds import SERVICE, TASK, name_of, wrap
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
+from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING, Remedy
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
@@ -85,6 +87,18 @@ def charge_plan(txn: PlanningTransaction, service_ids: Iterable[str]) -> None:
     for service in filter(None, map(txn.services.get, sorted(service_ids))):
         if service.spec.max_unavailable and unavailable(txn, service).keys() - unavailable(txn.base, service).keys():
             txn.put(SERVICE.number, _with_disruption(service))
+
+
+def repeated_charges(view: View, entry: Iterable[Change], versions: Mapping[str, int]) -> list[Change]:
+    """Return the charges for an entry of a plan whose earlier entries have left services at these `versions`."""
+    if not versions:
+        return []
+    tasks = (change.object.task for change in entry if change.kind == TASK.number)
+    return [
+        Change(kind=SERVICE.number, id=service.id, object=wrap(SERVICE, service), expected_version=versions[service.id])
+        for service in charged(view, (task for task in tasks if not is_wanted(task)))
+        if service.id in versions
+    ]
 
 
 def has_budget(view: View, service: Service) -> bool:
