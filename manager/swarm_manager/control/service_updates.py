@@ -205,6 +205,7 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
             "or roll it back before a restart."
         )
     changed.restart_asked_at.CopyFrom(at)
+    changed.update_status.ignores_budget = False
     if state not in (*_PAUSED, UpdateStatus.STATE_CANARY):
         message = f"restart asked for by {who or 'a user'}"
         changed.update_status.CopyFrom(UpdateStatus(state=UpdateStatus.STATE_UPDATING, started_at=at, message=message))

@@ -3,7 +3,7 @@
 import pytest
 from swarm_api.ids import new_id
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_SHUTDOWN, Mount, UpdateConfig
-from swarm_manager.control.service_updates import past_budget
+from swarm_manager.control.service_updates import past_budget, restarted
 from swarm_manager.core import planner
 from swarm_manager.core.orchestrate.budget import blocked, charged, unavailable
 from swarm_manager.core.orchestrate.progress import progress
@@ -141,3 +141,42 @@ def test_a_crash_does_not_shorten_the_delay_of_any_service():
     assert updated(cluster) == [1]
     cluster.run(20)
     assert updated(cluster) == [1, 2]
+
+
+@pytest.mark.parametrize("cause", ["user", "dependency"])
+def test_a_later_restart_does_not_inherit_the_force_of_an_update(cause):
+    """The forced update stays open for as long as the member is down."""
+    cluster = members()
+    cluster.create(service_spec("vault"))
+    spec = copy_of(cluster.service("db").spec)
+    spec.depends_on.add(service="vault", restart=True)
+    cluster.set_spec("db", spec)
+    cluster.lose(member(cluster, 3).node_id)
+    release(cluster)
+    cluster.run(10)
+    cluster.put(past_budget(cluster.snapshot, cluster.service("db"), cluster.now))
+    cluster.run(600)
+    assert updated(cluster) == [1, 2, 3]
+    serving = [task.id for task in cluster.running("db")]
+    if cause == "user":
+        cluster.put(restarted(cluster.service("db"), "ann", cluster.now))
+    else:
+        cluster.update("vault", image="app:2")
+    cluster.run(600)
+    assert [task.id for task in cluster.running("db")] == serving
+    assert cluster.service("db").update_status.blocked_by
+
+
+@pytest.mark.parametrize("unready", [0, 1])
+def test_a_fix_within_the_start_period_reaches_all_members_that_wait_for_each_other(unready):
+    cluster = SimulatedCluster("n1")
+    cluster.workers["n1"].stuck = {"app:1", "app:2"}
+    spec = service_spec("db", replicas=3)
+    spec.task.container.healthcheck.readiness = True
+    cluster.create(spec)
+    cluster.run(60)
+    for task in cluster.wanted("db")[:unready]:
+        cluster.set_ready(task, is_ready=False)
+    release(cluster)
+    cluster.run(1)
+    assert updated(cluster) == [1, 2, 3]

@@ -2,7 +2,7 @@
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import is_failure
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
@@ -45,6 +45,13 @@ def was_failing(reconciler: ServiceReconciler, slot: Slot, at_ns: int) -> bool:
     probation = probation_ns(reconciler.txn, then, reconciler.differs_from(then))
     has_run = then.status.HasField("running_since")
     return bool(probation) and (not has_run or running_since_ns(then) + probation > at_ns)
+
+
+def awaits_readiness(slot: Slot) -> bool:
+    """Say whether the slot's tasks have a readiness check, which none of them has passed yet."""
+    return all(
+        task.spec.container.healthcheck.readiness and task.status.state < TASK_STATE_RUNNING for task in slot.wanted()
+    )
 
 
 def _is_first_start(task: Task) -> bool:

@@ -10,7 +10,8 @@ user resumed the update do not count.
 
 A slot that is down for any reason counts against the parallelism, so no healthy task stops while too many are down.
 Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
-members that need each other would never become healthy one by one.
+members that need each other would never become healthy one by one.  So it is if they have yet to pass their readiness
+checks, whose start periods can be long.
 
 A task stops only if the disruption budgets allow it (see `budget`).  The update waits for that without failing.
 
@@ -42,7 +43,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
-from swarm_manager.core.orchestrate.availability import is_down, runs, was_failing
+from swarm_manager.core.orchestrate.availability import awaits_readiness, is_down, runs, was_failing
 from swarm_manager.core.orchestrate.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.orchestrate.enforce import NodeRules
@@ -117,7 +118,8 @@ class Update:
         reconciler, began_ns = self._reconciler, ns(self._status.started_at)
         limit = self._parallelism() or len(self._slots)
         failing = {slot.key for slot, _, _ in due if was_failing(reconciler, slot, began_ns)}
-        if len(failing) == len(self._slots):
+        never_ready = {slot.key for slot, _, _ in due if awaits_readiness(slot)}
+        if len(failing | never_ready) == len(self._slots):
             limit = len(self._slots)
         down = self._down - self._tolerated()
         down_after_update = down - {slot.key for slot, _, _ in due}
@@ -472,6 +474,8 @@ class Update:
             ):
                 restarted = copy_of(dependent)
                 restarted.restart_asked_at.CopyFrom(service.update_status.started_at)
+                if restarted.update_status.ignores_budget:  # the user forced an update, not this restart
+                    restarted.update_status.ignores_budget = False
                 txn.put(OBJECT_KIND_SERVICE, restarted)
 
 
