@@ -1144,6 +1144,7 @@ class ServiceProgress(_message.Message):
     WITHOUT_DATA_FIELD_NUMBER: _builtins.int
     LOG_TASK_ID_FIELD_NUMBER: _builtins.int
     WAY_BACK_FIELD_NUMBER: _builtins.int
+    REBALANCE_WAITS_FOR_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -1171,6 +1172,8 @@ class ServiceProgress(_message.Message):
     """tasks that wait for lost data"""
     log_task_id: _builtins.str
     """only from WaitServices: the task whose log may tell why it fails or waits, if any"""
+    rebalance_waits_for: _builtins.str
+    """what holds up the moves of its tasks; unset if nothing does"""
     @_builtins.property
     def anonymous_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths of anonymous volumes that hold its tasks on their nodes, once written"""
@@ -1209,12 +1212,15 @@ class ServiceProgress(_message.Message):
         without_data: _builtins.int = ...,
         log_task_id: _builtins.str = ...,
         way_back: _types_pb2.Remedy | None = ...,
+        rebalance_waits_for: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
+    _WhichOneofArgType__rebalance_waits_for: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__rebalance_waits_for) -> _WhichOneofReturnType__rebalance_waits_for | None: ...
 
 Global___ServiceProgress: _TypeAlias = ServiceProgress  # noqa: Y015
 
@@ -1994,11 +2000,14 @@ class RebalanceRequest(_message.Message):
     ALL_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
     all: _builtins.bool
     """without `services`: include those that do not allow it"""
     dry_run: _builtins.bool
     """return the moves without making them"""
     request_id: _builtins.str
+    ignore_budget: _builtins.bool
+    """move tasks even if that exceeds a disruption budget"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """ids, unique prefixes of ids, or names; empty: all that allow it (spec.rebalance)"""
@@ -2010,10 +2019,11 @@ class RebalanceRequest(_message.Message):
         all: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        ignore_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "dry_run", b"dry_run", "request_id", b"request_id", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "dry_run", b"dry_run", "ignore_budget", b"ignore_budget", "request_id", b"request_id", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3927,18 +3937,24 @@ class GetStackHistoryResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REVISIONS_FIELD_NUMBER: _builtins.int
+    BLOCKERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def revisions(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.StackRevision]:
         """newest first"""
+
+    @_builtins.property
+    def blockers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """for each update that a disruption budget holds up now, why"""
 
     def __init__(
         self,
         *,
         revisions: _abc.Iterable[_objects_pb2.StackRevision] | None = ...,
+        blockers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revisions", b"revisions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "revisions", b"revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

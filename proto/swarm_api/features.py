@@ -41,6 +41,7 @@ NEW_FEATURES: dict[str, str] = {
     "ServiceSpec.max_unavailable": "A disruption budget",
     "UpdateServiceRequest.ignore_budget": "A disruption budget",
     "MoveVolumesRequest.ignore_budget": "A disruption budget",
+    "RebalanceRequest.ignore_budget": "A disruption budget",
     "RunBackupsRequest.ignore_budget": "A disruption budget",
     "SetLogDrainRequest": "A log drain",
     "GetLogDrainRequest": "A log drain",

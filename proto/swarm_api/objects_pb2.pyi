@@ -1541,6 +1541,7 @@ class Service(_message.Message):
     ROUTES_ADD_TO_LABELS_FIELD_NUMBER: _builtins.int
     LABELS_REACH_ALL_STACKS_FIELD_NUMBER: _builtins.int
     DISRUPTIONS_FIELD_NUMBER: _builtins.int
+    REBALANCE_IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1556,6 +1557,8 @@ class Service(_message.Message):
     """A user who may update all services wrote its labels for Traefik, so their guards apply to other stacks too."""
     disruptions: _builtins.int
     """Raised by each commit that spends its disruption budget, so that two of them conflict."""
+    rebalance_ignores_budget: _builtins.bool
+    """a user has let the requested rebalance exceed disruption budgets"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1636,10 +1639,11 @@ class Service(_message.Message):
         routes_add_to_labels: _builtins.bool = ...,
         labels_reach_all_stacks: _builtins.bool = ...,
         disruptions: _builtins.int = ...,
+        rebalance_ignores_budget: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

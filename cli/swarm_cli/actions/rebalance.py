@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from swarm_api.client.errors import NotConvergedError
-from swarm_api.control_pb2 import RebalanceResponse
+from swarm_api.control_pb2 import GetServiceResponse, RebalanceResponse
 from swarm_api.ids import short_id
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Task
@@ -23,9 +23,19 @@ if TYPE_CHECKING:
 _POLL_INTERVAL_S = 0.2
 
 
-def rebalance(session: Session, services: Sequence[str], wait: Wait, *, everything: bool, dry_run: bool) -> None:
+def rebalance(
+    session: Session,
+    services: Sequence[str],
+    wait: Wait,
+    *,
+    everything: bool,
+    dry_run: bool,
+    ignore_budget: bool = False,
+) -> None:
     """Start a rebalance, print the moves, and wait until they are complete."""
-    answer = session.client.rebalancing.start(services, everything=everything, dry_run=dry_run)
+    answer = session.client.rebalancing.start(
+        services, everything=everything, dry_run=dry_run, ignore_budget=ignore_budget
+    )
     if session.format != "table":
         print_document(answer, session.format)
     elif not wait.quiet:
@@ -38,11 +48,16 @@ def rebalance(session: Session, services: Sequence[str], wait: Wait, *, everythi
     ids = list(dict.fromkeys(move.service_id for move in answer.moves))
 
     def left() -> list[str]:
-        found = [session.client.services.get(service_id) for service_id in ids]
-        return [service.spec.annotations.name for service in found if service.HasField("rebalance_asked_at")]
+        found = [session.client.services.get_with_progress(service_id) for service_id in ids]
+        return [_name_with_obstacle(one) for one in found if one.service.HasField("rebalance_asked_at")]
 
     if ids and not dry_run and not wait.detach:
         _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
+
+
+def _name_with_obstacle(found: GetServiceResponse) -> str:
+    name, why = found.service.spec.annotations.name, found.progress.rebalance_waits_for
+    return f"{name} ({why})" if why else name
 
 
 def move_table(answer: RebalanceResponse, nodes: Mapping[str, Node]) -> Table:

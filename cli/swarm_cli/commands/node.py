@@ -196,15 +196,25 @@ def _set_availability(name: str, availability: NodeAvailability.ValueType) -> No
 @click.command()
 @click.option("--all", "everything", is_flag=True, help="Include services that do not set --rebalance.")
 @click.option("--dry-run", is_flag=True, help="Print the moves without making them.")
+@ignore_budget_option
 @wait_options
 @format_option
-def rebalance(everything: bool, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+def rebalance(
+    everything: bool, dry_run: bool, ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float
+) -> None:
     """Move tasks from busy nodes to idle ones.
 
     Without --all, only tasks of services that set --rebalance are moved. Tasks are moved a few at a time, and each one
     stops only once its replacement runs.
     """
-    even_out(current(), (), Wait(detach, quiet, timeout_s), everything=everything, dry_run=dry_run)
+    even_out(
+        current(),
+        (),
+        Wait(detach, quiet, timeout_s),
+        everything=everything,
+        dry_run=dry_run,
+        ignore_budget=ignore_budget,
+    )
 
 
 node.add_command(rebalance)

@@ -324,11 +324,16 @@ def _print_canary_hint(service_id: str) -> None:
 @service.command("rebalance")
 @click.argument("names", nargs=-1, required=True, type=SERVICE, metavar="SERVICE...")
 @click.option("--dry-run", is_flag=True, help="Print the moves without making them.")
+@ignore_budget_option
 @wait_options
 @format_option
-def rebalance(names: tuple[str, ...], dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+def rebalance(
+    names: tuple[str, ...], dry_run: bool, ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float
+) -> None:
     """Move tasks of services from busy nodes to idle ones."""
-    even_out(current(), names, Wait(detach, quiet, timeout_s), everything=False, dry_run=dry_run)
+    even_out(
+        current(), names, Wait(detach, quiet, timeout_s), everything=False, dry_run=dry_run, ignore_budget=ignore_budget
+    )
 
 
 @service.command("runs")

@@ -127,6 +127,8 @@ def history(name: str | None) -> None:
     """
     found = current().client.stacks.history(ProjectChoice().stack() if name is None else name)
     current().show(found, lambda: history_table(found.revisions))
+    for blocker in found.blockers:
+        warn(blocker)
 
 
 @stack.command("rollback")

@@ -6,7 +6,8 @@ from swarm_api.objects_pb2 import Service
 
 from swarm_manager.control.permitted import find, may_change
 from swarm_manager.control.writes import write
-from swarm_manager.core.orchestrate.rebalance import planned_moves, why_not
+from swarm_manager.core.orchestrate.budget import has_budget
+from swarm_manager.core.orchestrate.rebalance import held_moves, planned_moves, why_not
 from swarm_manager.core.schedule.balance import Balance
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -27,6 +28,7 @@ class RebalanceRpcs(ServicerBase):
             for service in services:
                 marked = copy_of(service)
                 marked.rebalance_asked_at.CopyFrom(changes.now)
+                marked.rebalance_ignores_budget = request.ignore_budget and has_budget(snapshot, service)
                 changes.update(marked)
             return answer
 
@@ -49,7 +51,7 @@ def _answer(view: View, request: RebalanceRequest) -> tuple[RebalanceResponse, l
         elif why := why_not(view, service):
             reason = f"Service {name} stays where it is: {why}"
             answer.unmoved.add(service_id=service.id, service_name=name, reason=reason)
-        elif moves := planned_moves(view, service, balance):
+        elif moves := held_moves(view, service) + planned_moves(view, service, balance):
             answer.moves.extend(
                 TaskMove(
                     service_id=service.id,

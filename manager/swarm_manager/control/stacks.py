@@ -35,6 +35,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import store_parts
 from swarm_manager.control.backup_checks import backup_warnings
+from swarm_manager.control.budget_checks import held_updates
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
@@ -112,6 +113,7 @@ class StackRpcs(PreparingServicer):
         for revision in response.revisions:
             revision.ClearField("request")
             revision.ClearField("data_ids")
+        response.blockers.extend(held_updates(view, name_of(stack)))
         return response
 
     async def RollbackStack(self, request: RollbackStackRequest) -> DeployStackResponse:

@@ -371,10 +371,17 @@ class Rebalancing(_Resource):
     """Rebalancing of tasks across the nodes."""
 
     def start(
-        self, services: Iterable[str] = (), *, everything: bool = False, dry_run: bool = False
+        self,
+        services: Iterable[str] = (),
+        *,
+        everything: bool = False,
+        dry_run: bool = False,
+        ignore_budget: bool = False,
     ) -> api.RebalanceResponse:
         """Start moving tasks of these services (none: those that allow it; `everything`: all); returns the moves."""
-        request = api.RebalanceRequest(services=services, all=everything, dry_run=dry_run, request_id=new_id())
+        request = api.RebalanceRequest(
+            services=services, all=everything, dry_run=dry_run, ignore_budget=ignore_budget, request_id=new_id()
+        )
         return self._connection.call(lambda stub: stub.Rebalance, request)
 
 

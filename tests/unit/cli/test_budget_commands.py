@@ -1,10 +1,17 @@
 """What commands say and do while a disruption budget is spent."""
 
 import pytest
+from swarm_manager.http.docker.translate.services import _update_json
+
+from tests.unit.served_cluster import on_loop
 
 
 def running(cluster):
     return list(filter(cluster.snapshot.is_ready, cluster.snapshot.tasks.values()))
+
+
+def nodes_of(cluster, name):
+    return sorted(task.node_id for task in cluster.running(name))
 
 
 @pytest.fixture
@@ -21,6 +28,7 @@ def test_an_update_says_what_blocks_it_and_its_advice_works(cluster, swarm, degr
     assert "'swarm-cli service resume --ignore-budget db'" in waited.err
     for said in (waited.err, swarm("service", "ls").out, swarm("service", "ps", "db").err):
         assert "The budget of db allows 1 unavailable task" in said
+    assert "The budget of db" in _update_json(cluster.service("db").update_status)["Message"]
     assert not any(task.spec.container.env for task in running(cluster))
     swarm("service", "resume", "-d", "--ignore-budget", "db")
     assert [list(task.spec.container.env) for task in running(cluster)] == [["A=1"]] * 2
@@ -45,3 +53,30 @@ def test_a_file_with_a_senseless_budget_is_refused(swarm, tmp_path, value):
     file.write_text(f"services: {{db: {{image: postgres, deploy: {{x-max-unavailable: {value}}}}}}}")
     refused = swarm("stack", "config", "-c", str(file))
     assert refused.code and "x-max-unavailable" in refused.err
+
+
+def test_the_history_of_a_stack_names_the_budget_that_it_waits_for(cluster, swarm, tmp_path):
+    file = tmp_path / "compose.yaml"
+    deploy = "{replicas: 2, x-max-unavailable: 1, placement: {max_replicas_per_node: 1}}"
+    for image in ("app:1", "app:2"):
+        file.write_text(f"services: {{db: {{image: '{image}', deploy: {deploy}}}}}")
+        swarm("stack", "deploy", "-d", "-c", str(file), "shop")
+    assert "The update of shop_db waits. The budget of shop_db allows 1" in swarm("stack", "history", "shop").err
+    swarm("service", "resume", "-d", "--ignore-budget", "shop_db")
+    assert not swarm("stack", "history", "shop").err
+
+
+@pytest.mark.parametrize(("ill", "cause"), [("web", "is not ready"), ("agent", "The budget of agent allows 1")])
+def test_a_rebalance_says_what_blocks_it_and_can_be_forced(cluster, swarm, ill, cause):
+    create = ("service", "create", "-d", "--replicas", "2", "--max-unavailable", "1")
+    swarm(*create, "--name", "web", "app")
+    swarm(*create, "--name", "agent", "--network", "service:web", "app")
+    on_loop(lambda: cluster.core.set_ready(min(cluster.running(ill), key=lambda task: task.slot), is_ready=False))
+    cluster.add_node("n2")
+    waited = swarm("service", "rebalance", "web", "--timeout", "0.01")
+    assert waited.code == 4
+    assert cause in waited.err and "'swarm-cli service rebalance --ignore-budget web'" in waited.err
+    assert nodes_of(cluster, "agent") == ["n1", "n1"]
+    assert not swarm("service", "rebalance", "--ignore-budget", "web", "--timeout", "5").code
+    assert nodes_of(cluster, "web") == nodes_of(cluster, "agent") == ["n1", "n2"]
+    assert not cluster.service("web").rebalance_ignores_budget

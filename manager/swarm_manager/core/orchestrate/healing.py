@@ -109,9 +109,11 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
         return
     newest = wanted[-1]
     if is_healthy(newest):
+        service = reconciler.service
+        is_forced = service.rebalance_ignores_budget if newest.moved else service.update_status.ignores_budget
         for old in wanted[:-1]:
             # Its successor serves, but its sidecars end with it.
-            if reconciler.service.update_status.ignores_budget or not eviction_blocked(reconciler.txn, old):
+            if is_forced or not eviction_blocked(reconciler.txn, old):
                 reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     for task in slot.wanted():
         is_needed = task.id == newest.id or reconciler.is_held(task)

@@ -28,6 +28,7 @@ from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.own_dependencies import taken_back
+from swarm_manager.core.orchestrate.rebalance import rebalance_waits_for
 from swarm_manager.core.orchestrate.reconciler import Slot, Test, is_end_awaited, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
@@ -143,6 +144,10 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         or _paused(view, idle)
         or _on_probation(view, settling, is_outdated),
     )
+    if why := rebalance_waits_for(view, service):
+        found.rebalance_waits_for = why
+        if len(wanted) > found.wanted:  # a move has begun, so the service cannot converge without it
+            found.waiting_for = found.waiting_for or why
     found.verdict, found.reason = _verdict(service, found, len(wanted))
     spares_old_tasks = found.up_to_date < found.running < found.wanted and any(map(waits_for_node, current_idle))
     if service.update_status.state in _UNDER_WAY and spares_old_tasks:

@@ -13,13 +13,16 @@ Theory of operation
     Only a few tasks of a service move at once (the update parallelism, or one), and only while the service is stable:
     all its tasks run and none is being updated.  `schedule.balance` computes the moves from the tasks alone, so a new
     leader continues them, and nothing is moved back.
+
+    A move takes the task's sidecars down, so the old task stays until their budgets allow that.  A request that ignores
+    budgets waits neither for this nor for tasks that are not ready.
 """
 
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Node, Service, Task, UpdateStatus
 from swarm_api.spec.networks import shared_service
-from swarm_api.states import is_standalone
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -29,6 +32,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
+from swarm_manager.core.orchestrate.budget import blocked, has_budget, unavailable
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
@@ -99,6 +103,30 @@ def planned_moves(view: View, service: Service, balance: Balance) -> list[Move]:
     return list(balance.moves(service, _movable(tasks), _MIN_GAIN_REQUESTED, lambda _: True))
 
 
+def held_moves(view: View, service: Service) -> list[Move]:
+    """Return the moves whose new task is ready, and whose old task a budget cannot spare."""
+    tasks = view.tasks_of_service(service.id)
+    arrived = (task for task in tasks.values() if task.moved and task.replaces in tasks and view.is_ready(task))
+    moves = (Move(tasks[task.replaces], task.node_id) for task in arrived)
+    return [move for move in moves if is_wanted(move.task) and blocked(view, [move.task])]
+
+
+def rebalance_waits_for(view: View, service: Service) -> str:
+    """Return the budget or the task that holds up the service's moves, or an empty text."""
+    if service.rebalance_ignores_budget:
+        return ""
+    is_bound = has_budget(view, service)
+    why = ""
+    if is_bound and (held := held_moves(view, service)):
+        why = str(blocked(view, [held[0].task]))
+    elif service.HasField("rebalance_asked_at"):
+        why = next(iter(unavailable(view, service).values()), "")
+    if not (why and is_bound):
+        return why
+    name = service.spec.annotations.name
+    return f"{why}; wait, or go ahead with 'swarm-cli service rebalance --ignore-budget {name}'"
+
+
 def _movable(tasks: Iterable[Task]) -> list[Task]:
     wanted = [task for task in tasks if task.desired_state <= TASK_STATE_RUNNING]
     replaced = {task.replaces for task in wanted if task.replaces}
@@ -165,7 +193,9 @@ class _Rebalancing:
         oldest = [wanted[0] for slot in self._reconciler.slots.values() if (wanted := slot.wanted())]
         if len(oldest) != replicas_of(self._service) or self._service.update_status.state in _UPDATING:
             return False
-        if not all(is_healthy(task) and self._is_up_to_date(task) for task in oldest):
+        if not all(map(self._is_up_to_date, oldest)):
+            return False
+        if not (self._service.rebalance_ignores_budget or all(map(is_healthy, oldest))):
             return False
         moving = self._moving()
         return all(len(slot.wanted()) < 2 for slot in self._reconciler.slots.values() if slot not in moving)
@@ -216,4 +246,5 @@ class _Rebalancing:
     def _clear_request(self) -> None:
         done = copy_of(self._service)
         done.ClearField("rebalance_asked_at")
+        done.rebalance_ignores_budget = False
         self._txn.put(OBJECT_KIND_SERVICE, done)

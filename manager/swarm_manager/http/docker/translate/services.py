@@ -101,7 +101,11 @@ def _is_update_superseded(service: Service) -> bool:
 
 def _update_json(status: UpdateStatus) -> Json:
     state = "paused" if status.state == UpdateStatus.STATE_CANARY else label(UpdateStatus.State, status.state)
-    shown = {"State": state, "StartedAt": format_time(status.started_at), "Message": status.message}
+    shown = {
+        "State": state,
+        "StartedAt": format_time(status.started_at),
+        "Message": status.blocked_by or status.message,
+    }
     if status.HasField("completed_at"):
         shown["CompletedAt"] = format_time(status.completed_at)
     return shown
