@@ -9,13 +9,12 @@ from types import SimpleNamespace
 from typing import NamedTuple
 from unittest.mock import patch
 
-from swarm_api.control_pb2 import PreviewNodeChangesRequest, RemoveNodeRequest
+from swarm_api.control_pb2 import ListTasksRequest, PreviewNodeChangesRequest, RemoveNodeRequest
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_left
-from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_AVAILABILITY_DRAIN, TASK_STATE_READY
+from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_AVAILABILITY_DRAIN
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.reconciler import is_end_awaited
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_worker.core.events import Health
@@ -223,13 +222,7 @@ class Run:
         for task in self.remedies.waiting():
             is_out_of_reach = task.node_id and world.host_of(task.node_id) is None
             what = f"{task.service_annotations.name}.{task.slot} waits without a reason: {task.status.message}"
-            is_prepared = task.desired_state == task.status.state == TASK_STATE_READY  # its service tells why it waits
-            slot = (old for old in world.snapshot.tasks_of_service(task.service_id).values() if old.slot == task.slot)
-            if is_prepared and any(
-                is_end_awaited(world.snapshot, old) and not world.host_of(old.node_id) for old in slot
-            ):
-                continue
-            require(task.status.err or is_out_of_reach, "says why", what)
+            require(task.status.err or is_out_of_reach or self.as_listed(task).status.err, "says why", what)
         self._check_readiness()
         if all(map(world.is_connected, world.hosts.values())):
             world.oracle.note_reported(world.hosts.values())
@@ -239,6 +232,10 @@ class Run:
         file = self._project.file
         if all(role in file and volume in file[role].volumes() for role, volume in mounted):
             world.oracle.shared = self._project.shared_volumes()
+
+    def as_listed(self, task: Task) -> Task:
+        """Return the task as `service ps` gets it."""
+        return next(listed for listed in self._manager.request(ListTasksRequest()).tasks if listed.id == task.id)
 
     def _check_readiness(self) -> None:
         """The manager knows the result of each readiness check, and none has ended a task."""

@@ -3,10 +3,14 @@
 from random import Random
 
 import pytest
+from swarm_api.control_pb2 import DeployStackRequest, RemoveNodeRequest
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, UpdateConfig
 from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.state.times import SECOND_NS
 
 from tests.data_safety.backup_run import BackupRun
+from tests.data_safety.project import STACK, Entry
 from tests.data_safety.run import Run, parse, play, seeded_run
 from tests.data_safety.world import HOSTS
 
@@ -54,10 +58,39 @@ def test_a_task_from_before_the_key_is_not_presumed_to_stop() -> None:
         assert len(places(run, "heal n1")) == 1
 
 
-def test_a_successor_that_already_has_a_node_waits_and_its_service_says_why() -> None:
+def test_a_successor_that_already_has_a_node_waits_and_says_why() -> None:
     with seeded_run(0) as run:
         assert places(run, f"{DEPLOY}; drain n1 +1; cut n1") == ["n1"]
         assert "cut off" in progress(run.world.snapshot, run.world.service("s_db").id).waiting_for
+        (successor,) = run.remedies.waiting()
+        assert successor.node_id and "until n1 has been silent" in run.as_listed(successor).status.err
+
+
+class StartFirstRun(Run):
+    def release(self, image: int, *, allow_overlap: bool = False) -> str:
+        spec = Entry("db", option="on_disconnect=stop", image=image).spec()
+        spec.update.order, spec.update.allow_overlap = UpdateConfig.ORDER_START_FIRST, allow_overlap
+        return " ".join(self._manager.request(DeployStackRequest(name=STACK, services=[spec])).warnings)
+
+
+def test_start_first_gets_a_warning_unless_the_overlap_is_allowed() -> None:
+    with seeded_run(0, StartFirstRun) as run:
+        assert run.release(1, allow_overlap=True) == ""
+        assert "runs twice" in run.release(1)
+        assert run.release(2) == ""
+
+
+def test_maintenance_keeps_a_task_only_until_it_has_a_successor() -> None:
+    with seeded_run(0, StartFirstRun) as run:
+        run.release(1)
+        assert places(run, "sleep") == ["n1"]
+        run.world.set_availability(run.world.hosts["n1"].node_id, NODE_AVAILABILITY_MAINTENANCE)
+        assert places(run, "cut n1; silence 65") == []
+        (old,) = run.world.snapshot.tasks.values()
+        assert not old.status.disconnected
+        run.release(2)
+        places(run, "silence 1; silence 1 +0")
+        assert run.world.snapshot.tasks[old.id].status.disconnected
 
 
 class StoppingBackupRun(BackupRun):
@@ -65,12 +98,45 @@ class StoppingBackupRun(BackupRun):
         self._spec.task.on_disconnect = TaskSpec.ON_DISCONNECT_STOP
         super().up()
 
+    def restore_after(self, seconds):
+        self._spec.backups[0].policy.restore_after.FromSeconds(int(seconds))
+        self.up()
 
-def test_a_restore_writes_nothing_while_the_task_may_run() -> None:
+    def maintain(self, host):
+        self.world.set_availability(host.node_id, NODE_AVAILABILITY_MAINTENANCE)
+
+    def node_rm(self, host):
+        self._ask(RemoveNodeRequest(id=host.node_id, force=True))
+
+    def minutes(self, count):
+        self.world.now_ns += int(count) * 60 * SECOND_NS
+
+
+AUTOMATIC_RESTORE = "restore-after 10; cut n1 +9; minutes 1 +60"
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "cut n1; restore +60",
+        "cut n1; restore +60; minutes 59 +60",
+        "cut n1; node-rm n1; restore +60",
+        "maintain n1; cut n1; restore +60",
+        AUTOMATIC_RESTORE,
+    ],
+)
+def test_a_restore_writes_nothing_while_the_task_may_run(steps: str) -> None:
     with seeded_run(0, StoppingBackupRun) as run:
-        assert places(run, "set-up volume live last; cut n1; restore +200") == ["n1"]
+        assert places(run, f"set-up volume live last; {steps}") == ["n1"]
         assert [host.name for host in run.world.hosts.values() if host.disk] == ["n1"]
         assert places(run, "silence 65") in (["n2"], ["n3"])
+
+
+def test_a_node_that_returns_while_the_restore_waits_keeps_its_data() -> None:
+    with seeded_run(0, StoppingBackupRun) as run:
+        assert places(run, f"set-up volume live last; {AUTOMATIC_RESTORE}; silence 60 +60") == []
+        assert places(run, "heal n1") == ["n1"]
+        assert "n1 is back with the newer data" in run.notes()[0]
 
 
 def test_a_short_outage_stops_nothing() -> None:

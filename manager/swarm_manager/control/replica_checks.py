@@ -1,4 +1,4 @@
-"""Warns of replicas without their service's data, and of a budget for all replicas, whichever request makes them."""
+"""Warns of replicas without their service's data, and of guards that do not hold, whichever request makes them."""
 
 from itertools import islice
 
@@ -16,6 +16,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.control.budget_checks import budget_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.orchestrate.disconnects import overlap_warnings
 from swarm_manager.core.state.snapshot import View
 
 _MAX_WARNINGS = 100  # the reply is part of the commit
@@ -30,7 +31,9 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
     warnings: list[str] = []
     for change in change_set.changes:
         if change.kind == SERVICE.number:
-            before = view.services.get(change.id, Service()).spec.replicated
-            warnings += new_replica_warnings(after, change.object.service, before.replicas or before.stopped_replicas)
-            warnings += budget_warnings(view.services.get(change.id, Service()).spec, change.object.service.spec)
+            before, service = view.services.get(change.id, Service()).spec, change.object.service
+            replicas_before = before.replicated.replicas or before.replicated.stopped_replicas
+            warnings += new_replica_warnings(after, service, replicas_before)
+            warnings += budget_warnings(before, service.spec)
+            warnings += overlap_warnings(before, service.spec)
     reply.warnings.extend(islice(dict.fromkeys(warnings), _MAX_WARNINGS))

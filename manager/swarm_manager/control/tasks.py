@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Task
 
 from swarm_manager.control.permitted import select
 from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 
@@ -37,11 +38,12 @@ def _candidates(view: View, request: ListTasksRequest) -> Iterable[Task]:
         tasks = view.tasks.values()
     if not request.exact_desired_states:
         tasks = (as_listed_by_0_2(view, task) for task in tasks)
+    waits = DisconnectWaits(view)
     for task in tasks:
         if nodes is not None and task.node_id not in nodes:
             continue
         if not request.desired_states or task.desired_state in request.desired_states:
-            yield task
+            yield waits.explained(task)
 
 
 def _ids(view: View, kind: Kind[Any], names: Iterable[str]) -> set[str] | None:

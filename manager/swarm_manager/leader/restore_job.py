@@ -21,7 +21,7 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
-from swarm_api.spec._disconnect import stops_on_disconnect
+from swarm_api.spec._disconnect import MAX_TIMEOUT_S
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
@@ -32,6 +32,7 @@ from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.backups.store_request import takes_commands
 from swarm_manager.core.backups.unattended import end_test
+from swarm_manager.core.orchestrate.disconnects import holds_up_restore
 from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -46,6 +47,7 @@ from swarm_manager.store.interface import Store
 
 _SILENCE_S = 60.0  # a node answers every second
 _TASK_TIMEOUT_S = 900.0  # for tasks to stop, or to get their image and start
+_DISCONNECT_TIMEOUT_S = MAX_TIMEOUT_S + _TASK_TIMEOUT_S  # for tasks to stop on a node that is cut off
 _RESTART_TIMEOUT_S = 120.0
 _POLL_INTERVAL_S = 0.1
 _ATTEMPTS = 30  # one a second: a node takes a moment to restart, or to find a new leader
@@ -132,6 +134,7 @@ class RestoreJobs:
             await self._change(group, partial(note_companions, self.store.snapshot, group))
             for series in self._group(group[0].restore.id):
                 await self._until(group, partial(_awaited_release, series.restore))
+                await self._until(group, partial(_awaited_disconnect, series.restore), _DISCONNECT_TIMEOUT_S)
             await self._change(group, _note_copying)
         elif phase == BackupRestore.PHASE_COPYING:
             for series in group:
@@ -343,15 +346,17 @@ def _awaited_release(restore: BackupRestore, view: View) -> str:
     """Say who may still have the data. Without a record no task can be stopped, and the node refuses while one runs."""
     if not view.node_is_gone(restore.source_node_id) and not is_up(view, restore.source_node_id):
         return f"Waiting for {restore.source_node_name} to connect, or to count as down."
-    if view.node_is_gone(restore.source_node_id):
-        cut_off = tasks_with(view, restore.volume, restore.source_node_id)
-        if any(stops_on_disconnect(task.spec) for task in cut_off):
-            return f"Waiting until {restore.source_node_name} has had the time to stop its tasks."
     names = (restore.volume, *restore.companions) if stops_tasks(restore) else ()
     for name in names:
         volume = view.named(VOLUME, name)
         if volume and (restore.node_id not in volume.stopped_for or tasks_with(view, name, restore.node_id)):
             return f"Waiting for the tasks that have {name} to stop."
+    return ""
+
+
+def _awaited_disconnect(restore: BackupRestore, view: View) -> str:
+    if any(holds_up_restore(view, task, restore) for task in view.tasks_on_node(restore.source_node_id).values()):
+        return f"Waiting until {restore.source_node_name} has had the time to stop its tasks."
     return ""
 
 

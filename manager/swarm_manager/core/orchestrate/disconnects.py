@@ -14,17 +14,21 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.dispatcher_pb2 import TaskReport
-from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.objects_pb2 import Node, Task, TaskStatus
 from swarm_api.spec._disconnect import disconnect_timeout_s, stops_on_disconnect
-from swarm_api.spec.written_data import common_data, written_data
+from swarm_api.spec.written_data import common_data, prevents_start_first, written_data
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_left, is_wanted
 from swarm_api.store_pb2 import Change
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REMOVE
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_REMOVE, UpdateConfig
 
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import is_end_awaited
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.schedule.volume_work import is_restoring
+from swarm_manager.core.schedule.volumes import local_data
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import merge_reports
 from swarm_manager.core.state.times import ns
@@ -45,8 +49,25 @@ def presume_stopped(view: View, unheard_s: Callable[[str], float], now: Timestam
     return changes
 
 
+def holds_up_restore(view: View, task: Task, restore: BackupRestore) -> bool:
+    """Say whether the task may still use the lost copy that the restore replaces, and is going to stop."""
+    if not stops_on_disconnect(task.spec) or task.node_id != restore.source_node_id:
+        return False
+    may_run = view.node_is_gone(task.node_id) and is_end_awaited(view, task)
+    return may_run and restore.volume in local_data(task, view.nodes.get(task.node_id, Node()))
+
+
+def overlap_warnings(before: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+    """Warn if the change leaves a service that stops on a disconnect with an order that runs it twice."""
+    if _overlaps(spec) and not _overlaps(before):
+        yield (
+            f"Service {spec.annotations.name} stops on a disconnect, but with start-first it runs twice while a task "
+            "is replaced; use stop-first, or allow the overlap."
+        )
+
+
 class DisconnectWaits:
-    """Answers for the unassigned tasks of one plan."""
+    """Says what tasks wait for, in one state of the cluster."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -55,10 +76,8 @@ class DisconnectWaits:
     def reason(self, task: Task) -> str:
         """Say what the task waits for, as a sentence; empty if it may be placed."""
         view = self._view
-        for old in self._timing_out:
-            if _precedes(old, task):
-                node = view.name_of_node(old.node_id) if old.node_id in view.nodes else "a removed node"
-                return f"Waits until {node} has been silent for {_wait_s(old):g}s: an earlier task may still run there."
+        if reason := self._awaited_silence(task):
+            return reason
         service = view.services.get(task.service_id)
         if service is None or not stops_on_disconnect(service.spec.task):
             return ""
@@ -71,6 +90,23 @@ class DisconnectWaits:
         # Their node may be cut off, and not yet down. Within a slot, `ServiceReconciler.may_run` waits.
         if any(old.slot != task.slot and _precedes(old, task) for old in self._stopping(service.id)):
             return "Waits for an earlier task to stop."
+        return ""
+
+    def explained(self, task: Task) -> Task:
+        """Return the task as users see it. Once it has a node, that writes its status and does not know of the wait."""
+        is_prepared = task.desired_state == task.status.state == TASK_STATE_READY
+        if not is_prepared or not (reason := self._awaited_silence(task)):
+            return task
+        shown = copy_of(task)
+        shown.status.err = reason
+        return shown
+
+    def _awaited_silence(self, task: Task) -> str:
+        view = self._view
+        for old in self._timing_out:
+            if old.id != task.id and _precedes(old, task):
+                node = view.name_of_node(old.node_id) if old.node_id in view.nodes else "a removed node"
+                return f"Waits until {node} has been silent for {_wait_s(old):g}s: an earlier task may still run there."
         return ""
 
     @cached_property
@@ -101,9 +137,21 @@ def _wait_s(task: Task) -> float:
 
 
 def _waits_for_its_node(view: View, task: Task) -> bool:
-    """Say whether the task is not to be replaced yet, as during maintenance."""
+    """Say whether the task is not to be replaced yet, as during maintenance, and nothing waits for its end."""
     service = view.services.get(task.service_id)
-    return service is not None and is_wanted(task) and NodeRules(service).verdict(view, task) is Stay.MAY_STAY
+    if service is None or not is_wanted(task) or NodeRules(service).verdict(view, task) is not Stay.MAY_STAY:
+        return False
+    if any(_has_same_slot(task, successor) for successor in view.unassigned.values()):
+        return False
+    restoring = filter(is_restoring, view.backup_series.values())
+    return not any(holds_up_restore(view, task, series.restore) for series in restoring)
+
+
+def _overlaps(spec: ServiceSpec) -> bool:
+    start_first = (config for config in (spec.update, spec.rollback) if config.order == UpdateConfig.ORDER_START_FIRST)
+    return stops_on_disconnect(spec.task) and any(
+        not config.allow_overlap and not prevents_start_first(config, spec.task, spec.task) for config in start_first
+    )
 
 
 def _has_same_slot(old: Task, new: Task) -> bool:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, ClusterRow, Problem
 from swarm_api.releases import VERSION
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.states import quorum_of
 from swarm_api.types_pb2 import Remedy
 
@@ -95,11 +96,14 @@ def _lost_quorum(view: View, managers: Managers) -> Problem:
             action="Check the managers' disks and load, and the network between them.",
             cli="run 'swarm-cli doctor' on each manager",
         )
+    effect = "Containers keep running, but nothing can be changed and no task is replaced."
+    if any(stops_on_disconnect(service.spec.task) for service in view.services.values()):
+        effect += " Services that stop on a disconnect are the exception: they run again when a manager leads."
     return Problem(
         kind=QUORUM_LOST,
         severity=SEVERITY_ERROR,
         title=title,
-        reason=f"{cause} Containers keep running, but nothing can be changed and no task is replaced.",
+        reason=f"{cause} {effect}",
         remedy=remedy,
         since=timestamp(managers.stale_since_ns),
     )

@@ -23,6 +23,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import has_ended, is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_RUNNING
 
+from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.progress import (
     CRASH_LOOP_NS,
     STABLE_AFTER_CRASH_NS,
@@ -80,6 +81,7 @@ class TaskJudge:
         self._view, self._service, self._progress, self._now_ns = view, service, progress, now_ns
         self._is_job = is_job(service.spec)
         self._is_outdated = outdated_test(view, service)
+        self._disconnect_waits = DisconnectWaits(view)
         #: Those among the tasks whose rows were made.
         self.troubles: list[Trouble] = []
         #: When time alone changes those rows.
@@ -116,7 +118,7 @@ class TaskJudge:
         if attempts:
             severity = SEVERITY_WARNING if is_failure(attempts[0].status) else SEVERITY_BUSY
             return Judgement(severity=severity, state="restarting", reason=_how_it_ended(attempts[0]))
-        return _by_status(task.status)
+        return _by_status(self._disconnect_waits.explained(task).status)
 
     def _is_away(self, task: Task) -> bool:
         if task.status.state == task.desired_state == TASK_STATE_RUNNING:
