@@ -1,4 +1,4 @@
-"""Whether examples/postgres-ha loses commits in faults that nobody helps with, and how long its writes pause.
+"""Whether examples/postgres-ha loses commits in faults that no one helps with, and how long its writes pause.
 
 Measured   the longest time between two acknowledged rows, from before a fault until all members work again
 Writer     one connection through `primary`, up to 20 commits a second, on a fourth node

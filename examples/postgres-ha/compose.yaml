@@ -68,7 +68,7 @@ services:
 
   psql:  # for `swarm-cli run --rm psql`; it connects as your application would
     <<: *image
-    profiles: [tools]
+    deploy: {replicas: 0}
     entrypoint: [sh, -c, 'PGPASSWORD=$$(cat /run/secrets/app_password) exec psql "$$@"', psql]
     environment: {PGHOST: primary, PGUSER: app}
     networks: [front]

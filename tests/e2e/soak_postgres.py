@@ -12,6 +12,8 @@ from testbed.cluster import in_parallel
 from testbed.postgres_ha import EXAMPLE, WAIT_S, PostgresHa, container, containers, inside, sql
 from testbed.s3 import S3Server
 
+pytestmark = pytest.mark.timeout(1800)
+
 
 @pytest.fixture(scope="module")
 def example(testbed, tmp_path_factory):
