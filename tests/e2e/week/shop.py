@@ -99,8 +99,6 @@ class Shop:
         )
         self._edit("compose.yaml", "@daily", "* * * * *")
         self._edit("compose.yaml", "@hourly", f"0 {self._quiet_hour} * * *")  # restores must know the latest backup
-        stops = "    deploy: {x-on-disconnect: stop, x-disconnect-timeout: 30s}\n"
-        self._edit("compose.yaml", "    configs: [{source: receipts", f"{stops}    configs: [{{source: receipts")
         self._edit("app/shop.py", 'VERSION = "1"', f'VERSION = "{setup.release}"')
         self._append("app/Dockerfile", f"LABEL release={setup.release}\n")
         self._append("app/schema.sql", _NOTE_MIGRATION.format(release=setup.release))
