@@ -245,6 +245,24 @@ def test_a_task_has_its_names_from_its_start_to_its_end(desired: str, state: str
     assert (sent.serving, sent.unready, sent.hostname) == (False, is_named, "box" if is_named else "")
 
 
+@pytest.mark.parametrize(("pid", "told"), [(0, set()), (7, {"n1"})])
+def test_a_start_concerns_the_network_only_once_the_container_runs(pid: int, told: set[str]) -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("db", networks=(cluster.add_network("back"),)))
+    cluster.run()
+
+    def with_task_in(state: TaskState.ValueType) -> Transaction:
+        txn = Transaction(cluster.snapshot)
+        (task,) = map(copy_of, txn.tasks.values())
+        task.status.state, task.status.container.pid = state, pid
+        task.status.container.container_id = "a" * 64
+        txn.put(ObjectKind.OBJECT_KIND_TASK, task)
+        return txn
+
+    before, after = with_task_in(TaskState.TASK_STATE_READY), with_task_in(TaskState.TASK_STATE_STARTING)
+    assert affected_nodes(before, after, events_between(before, after)) == told
+
+
 def test_a_label_alone_makes_no_service_part_of_a_stack() -> None:
     cluster = SimulatedCluster("n1")
     network = cluster.add_network("back")

@@ -62,6 +62,7 @@ from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.objects import (
     copy_of,
+    has_started,
     is_assigned,
     is_live,
     is_serving,
@@ -325,7 +326,7 @@ def has_names(task: Task) -> bool:
 
 def default_hostname(task: Task) -> str:
     """Return the host name that Docker gave a started container without one: the beginning of its id."""
-    if task.spec.container.hostname or task.status.state < TASK_STATE_STARTING:
+    if task.spec.container.hostname or not has_started(task):
         return ""
     short_id = _SHORT_ID.match(task.status.container.container_id)
     return short_id[0] if short_id else ""

@@ -8,9 +8,9 @@ partner, on the same node, and is replaced when the partner ends.
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Service, Task
 from swarm_api.spec.networks import is_network, shared_service, sharing
 from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
@@ -53,12 +53,6 @@ def has_lost_partner(view: View, task: Task) -> bool:
     return partner is None or not is_live(partner) or partner.desired_state > TASK_STATE_RUNNING
 
 
-def _has_started(task: Task) -> bool:
-    """Whether its container runs, healthy or not yet."""
-    state = task.status.state
-    return state == TASK_STATE_RUNNING or (state == TASK_STATE_STARTING and bool(task.status.container.pid))
-
-
 def _belong_together(task: Task, other: Task) -> bool:
     """Whether the other task is the sidecar's partner, and has started.
 
@@ -68,6 +62,6 @@ def _belong_together(task: Task, other: Task) -> bool:
     return (
         (other.slot == task.slot if task.slot else other.node_id == task.node_id and not other.slot)
         and other.desired_state == TASK_STATE_RUNNING
-        and (bool(other.status.container.container_id) if is_standalone(task) else _has_started(other))
+        and (bool(other.status.container.container_id) if is_standalone(task) else has_started(other))
         and all(is_network(attachment.target) for attachment in other.spec.networks)
     )

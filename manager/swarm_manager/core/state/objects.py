@@ -12,7 +12,13 @@ from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.text.enums import label
-from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
+from swarm_api.types_pb2 import (
+    TASK_STATE_ASSIGNED,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+    PortConfig,
+)
 
 M = TypeVar("M", bound=Message)
 
@@ -39,6 +45,12 @@ def is_live(task: Task) -> bool:
 def is_assigned(task: Task) -> bool:
     """Whether the task has been assigned to a node."""
     return task.status.state >= TASK_STATE_ASSIGNED
+
+
+def has_started(task: Task) -> bool:
+    """Whether the task's container runs, healthy or not yet."""
+    state = task.status.state
+    return state == TASK_STATE_RUNNING or (state == TASK_STATE_STARTING and bool(task.status.container.pid))
 
 
 def is_healthy(task: Task) -> bool:
