@@ -1,9 +1,13 @@
 """A lost replica starts empty on another node only when that is safe, and says what it waits for."""
 
 import pytest
+from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.events.volumes import events_of_volume
 from swarm_manager.core.orchestrate.disconnects import presume_stopped
+from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.times import timestamp
 
 from tests.data_safety.project import Entry
 from tests.data_safety.replica_run import ReplicaRun
@@ -126,3 +130,10 @@ def test_an_event_names_both_nodes(run):
     volume = next(iter(run.world.snapshot.volumes.values()))
     (event,) = events_of_volume(before, before.volumes[volume.id], volume)
     assert event.reason == "recreated empty on n3; the copy on n1 is given up"
+
+
+def test_a_restore_on_another_node_is_no_recreation(run):
+    old = Volume(displaced=[{"users": ["db/2"]}], data=[Copy(node_id="n1", state=Copy.STATE_PRESENT)])
+    new = restored(old, "n2", "n1", timestamp(1))
+    new.data[0].state = Copy.STATE_PLANNED
+    assert not list(events_of_volume(run.world.snapshot, old, new))

@@ -31,6 +31,7 @@ def _recreations(view: View, old: Volume, new: Volume) -> Iterator[ClusterEvent]
     given_up = (copy for copy in old.data if copy.node_id not in node_ids and holds_data(copy))
     for lost in given_up:
         for copy in new.data:
-            if copy.state == Copy.STATE_PLANNED and copy not in old.data:
+            is_restored = copy.created_at == lost.created_at  # it is planned too, until its dump is loaded
+            if copy.state == Copy.STATE_PLANNED and copy not in old.data and not is_restored:
                 reason = f"recreated empty on {place_of(view, copy)}; the copy on {place_of(view, lost)} is given up"
                 yield ClusterEvent(action="update", reason=reason)
