@@ -1,4 +1,4 @@
-"""What /proc says of a process. Everything raises OSError when there is none with that id."""
+"""What /proc says of processes and of the boot. A function that takes a pid raises OSError if no process has it."""
 
 import re
 from contextlib import suppress
@@ -69,3 +69,10 @@ def container_processes(container_id: str) -> list[int]:
 def is_in_container(pid: int, container_id: str) -> bool:
     """Whether a process is the container's: in another pid namespace than the engine's, its id means another one."""
     return container_id in Path(f"/proc/{pid}/cgroup").read_text()
+
+
+def boot_id() -> str:
+    """Return the id that the kernel chose at this boot; empty if it is hidden."""
+    with suppress(OSError):
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    return ""

@@ -1,11 +1,9 @@
 """The description of this machine: from the engine when it answers, else from the kernel."""
 
-import contextlib
 import os
 import platform
 import socket
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 from swarm_api.defaults import MAX_LISTENING_PORTS
@@ -15,6 +13,7 @@ from swarm_api.naming import TASK_ID_LABEL
 from swarm_api.objects_pb2 import NodeDescription, ReportedImage
 from swarm_api.releases import VERSION
 
+from swarm_worker import procfs
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.folders import storage_of
@@ -69,8 +68,7 @@ def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
 
 def _from_kernel() -> NodeDescription:
     description = NodeDescription(hostname=socket.gethostname(), raftswarm_version=VERSION, version_is_running=True)
-    with contextlib.suppress(OSError):
-        description.boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    description.boot_id = procfs.boot_id()
     description.platform.os = platform.system().lower()
     description.platform.architecture = parse.architecture(platform.machine())
     description.resources.nano_cpus = (os.cpu_count() or 1) * NANO

@@ -10,6 +10,8 @@ from pathlib import Path
 import structlog
 from swarm_api.files.atomic_file import write_private
 
+from swarm_worker import procfs
+
 _CHECK_PERIOD_S = 0.5
 
 log = structlog.get_logger(__name__)
@@ -34,7 +36,7 @@ class LeaderContact:
         self._path = path
         self._on_silence = on_silence
         self._clock = clock
-        self._boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        self._boot_id = procfs.boot_id()
         self._sent_at_s = self._load()
         self._unsaved = asyncio.Event()
         self._checks = asyncio.Event()
