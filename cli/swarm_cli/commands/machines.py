@@ -331,7 +331,7 @@ def upgrade(
     show_default=True,
     help="Time that a load balancer needs to notice a change of a node's health URL.",
 )
-@click.option("--ignore-budget", is_flag=True, help="Reboot even if that exceeds a service's disruption budget.")
+@ignore_budget_option
 @click.option("--force", is_flag=True, help="After --timeout, go on despite the quorum, budgets, jobs and services.")
 @click.option("--cancel", is_flag=True, help="End an unfinished reboot, and restore its node's availability.")
 @yes_option
