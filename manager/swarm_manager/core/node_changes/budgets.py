@@ -12,13 +12,11 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, UpdateConfig
 
 from swarm_manager.core.node_changes.impact import NodeChanges, impact
+from swarm_manager.core.node_changes.trial import reconciler_on_trial
 from swarm_manager.core.orchestrate.budget import Blocked, blocked, has_budget
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import order_of_moving
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
-from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import timestamp
 
 _Sees = Callable[[Service], bool]
 
@@ -40,10 +38,9 @@ def blockers(view: View, changes: NodeChanges, sees: _Sees = lambda _: True) -> 
 
 def delays(view: View, changes: NodeChanges, sees: _Sees) -> list[str]:
     """Return a sentence for each budget that is used up, so that tasks which stop before they move have to wait."""
-    txn = PlanningTransaction(view, timestamp(view.clock_ns), iter(()))
     sentences = set()
     for task in {task.service_id: task for task in disturbed_tasks(view, changes)}.values():
-        order = order_of_moving(ServiceReconciler(txn, view.services[task.service_id]))
+        order = order_of_moving(reconciler_on_trial(view, view.services[task.service_id]))
         if order == UpdateConfig.ORDER_STOP_FIRST and (obstacle := blocked(view, [task])):
             sentences.add(f"{describe_blocked(obstacle, sees)}. Until that changes, its tasks stay where they are.")
     return sorted(sentences)

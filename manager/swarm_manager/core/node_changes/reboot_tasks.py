@@ -9,17 +9,15 @@ from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_AVAILABILITY_PAUSE, RestartPolicy, UpdateConfig
 
 from swarm_manager.core.cluster.quorum import Health
-from swarm_manager.core.node_changes.trial import without_place
+from swarm_manager.core.node_changes.trial import reconciler_on_trial, without_place
 from swarm_manager.core.orchestrate.healing import order_of_moving
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, restart_policy
+from swarm_manager.core.orchestrate.reconciler import restart_policy
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of, is_serving
-from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import timestamp
 from swarm_manager.core.state.transaction import Transaction
 
 
@@ -86,7 +84,7 @@ def _downtime_of(view: View, service: Service, node_ids: Collection[str]) -> Ite
         moving = {task.id for task in movable_tasks(view, node)}
         if moving.isdisjoint(task.shares_network_of or task.id for task in tasks):
             yield f"{subject} is down while {view.name_of_node(node.id)} reboots: it cannot move."
-        elif order_of_moving(_reconciler(view, service)) == UpdateConfig.ORDER_STOP_FIRST:
+        elif order_of_moving(reconciler_on_trial(view, service)) == UpdateConfig.ORDER_STOP_FIRST:
             yield f"{subject} is down while it moves: its task stops before the next one starts."
 
 
@@ -94,9 +92,5 @@ def _is_stateless(view: View, service: Service) -> bool:
     """Sidecars follow their partner, so their data hold it too."""
     group = [service, *(view.services[service_id] for service_id in sidecars_of(view, service))]
     return service.spec.HasField("replicated") and all(
-        is_replaced(member) and not _reconciler(view, member).has_local_data for member in group
+        is_replaced(member) and not reconciler_on_trial(view, member).has_local_data for member in group
     )
-
-
-def _reconciler(view: View, service: Service) -> ServiceReconciler:
-    return ServiceReconciler(PlanningTransaction(view, timestamp(view.clock_ns), iter(())), service)

@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 from itertools import count
 
-from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.objects import is_assigned
@@ -16,7 +17,7 @@ from swarm_manager.core.state.times import timestamp
 
 def without_place(view: View, tasks: Iterable[Task]) -> dict[str, str]:
     """Replace these tasks on trial.  Return the ids of those that no node would take, each with the reason."""
-    txn = PlanningTransaction(view, timestamp(view.clock_ns), (f"trial{number}" for number in count()))
+    txn = _working_copy(view)
     replacements = {}
     for task in tasks:
         txn.set_status(txn.set_desired(task, TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN, "")
@@ -32,3 +33,12 @@ def without_place(view: View, tasks: Iterable[Task]) -> dict[str, str]:
         for task_id, new in tried.items()
         if not is_assigned(new)
     }
+
+
+def reconciler_on_trial(view: View, service: Service) -> ServiceReconciler:
+    """Return the service as the planner sees it, on a working copy."""
+    return ServiceReconciler(_working_copy(view), service)
+
+
+def _working_copy(view: View) -> PlanningTransaction:
+    return PlanningTransaction(view, timestamp(view.clock_ns), (f"trial{number}" for number in count()))
