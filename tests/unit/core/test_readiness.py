@@ -4,6 +4,7 @@ import pytest
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 from swarm_manager.core.events.tasks import events_of_tasks
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.http.docker.translate.services import task_json
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -46,3 +47,10 @@ def test_a_daemon_that_has_forgotten_the_first_pass_is_heard(cluster: SimulatedC
     cluster.set_ready(task, is_ready=False)
     status = cluster.snapshot.tasks[task.id].status
     assert (status.state, status.unready) == (TASK_STATE_RUNNING, True)
+
+
+def test_a_proxy_that_reads_dockers_api_sees_it_as_starting(cluster: SimulatedCluster) -> None:
+    task = cluster.running("db")[0]
+    for is_ready, expected in ((False, "starting"), (True, "running")):
+        cluster.set_ready(task, is_ready=is_ready)
+        assert task_json(cluster.snapshot.tasks[task.id], {})["Status"]["State"] == expected

@@ -53,9 +53,11 @@ def status_json(service: Service, progress: ServiceProgress) -> Json:
 
 def task_json(task: Task, networks: Networks) -> Json:
     """Return a task."""
+    # In Swarm mode only a healthy task is running, and proxies choose their targets by that.
+    state = TaskState.TASK_STATE_STARTING if task.status.unready else task.status.state
     status: Json = {
         "Timestamp": format_time(task.status.timestamp),
-        "State": label(TaskState, task.status.state),
+        "State": label(TaskState, state),
         "Message": task.status.message,
         "PortStatus": {"Ports": [show(PORT, port) for port in task.status.host_ports]},
     }
