@@ -142,6 +142,15 @@ async def test_it_waits_for_a_job(run):
     assert await run.advance("WITHDRAWN") == ""
 
 
+async def test_a_dry_run_names_what_stops_without_a_quorum(run):
+    mail = service_spec("mail", replicas=3)
+    mail.task.on_disconnect = mail.task.ON_DISCONNECT_STOP
+    run.deploy(mail)
+    assert not await run.start("n2", dry_run=True)
+    _, warning = await run.start("m1", dry_run=True)
+    assert warning.startswith("Service mail stops on all nodes")
+
+
 async def test_a_dry_run_says_what_will_be_down(run):
     once = service_spec("once")
     once.task.restart.condition = RestartPolicy.CONDITION_NONE

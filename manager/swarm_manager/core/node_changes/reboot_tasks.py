@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from swarm_api.kinds import NODE, name_of
 from swarm_api.objects_pb2 import Node, Service, Task
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_AVAILABILITY_PAUSE, RestartPolicy, UpdateConfig
@@ -60,12 +61,22 @@ def downtime(view: View, node_ids: Collection[str], members: Sequence[Health]) -
             f"With {'one manager' if len(voters) == 1 else 'two managers'}, the cluster has no quorum while a manager "
             "reboots: tasks on other nodes keep running, but nothing is changed or replaced."
         )
+        yield from _downtime_without_quorum(view)
     routers = routing_nodes(view) if route_table(view).routes else []
     if len(routers) == 1 and routers[0] in node_ids:
         yield f"All routes are down while {view.name_of_node(routers[0])} reboots: it is the only routing node."
     for service in sorted(view.services.values(), key=name_of):
         if not is_job(service.spec):
             yield from _downtime_of(view, service, node_ids)
+
+
+def _downtime_without_quorum(view: View) -> Iterator[str]:
+    for service in sorted(view.services.values(), key=name_of):
+        if any(stops_on_disconnect(task.spec) for task in ready_tasks(view, service.id)):
+            yield (
+                f"Service {name_of(service)} stops on all nodes, however, unless the quorum returns well within its "
+                "disconnect timeout."
+            )
 
 
 def _downtime_of(view: View, service: Service, node_ids: Collection[str]) -> Iterator[str]:
