@@ -52,6 +52,14 @@ def test_nothing_shortens_the_wait(meanwhile: str) -> None:
         assert places(run, "heal n1") == [successor]
 
 
+def test_a_service_that_is_deployed_again_waits_for_a_node_that_is_not_yet_down() -> None:
+    with seeded_run(0) as run:
+        assert places(run, DEPLOY) == ["n1"]
+        run.world.hosts["n1"].is_cut = True
+        assert places(run, "drain n1 +0; down; up") == ["n1"]
+        assert places(run, "cut n1; silence 65") == ["n2"]
+
+
 def test_a_task_from_before_the_key_is_not_presumed_to_stop() -> None:
     with seeded_run(0) as run:
         assert places(run, f"deploy db none 1 on_disconnect=keep; cut n1; {DEPLOY}; silence 600") == ["n1"]

@@ -90,6 +90,8 @@ class DisconnectWaits:
         # Their node may be cut off, and not yet down. Within a slot, `ServiceReconciler.may_run` waits.
         if any(old.slot != task.slot and _precedes(old, task) for old in self._stopping(service.id)):
             return "Waits for an earlier task to stop."
+        if any(_takes_over(old, task) for old in self._of_removed_services):
+            return "Waits for a task of a removed service to stop."
         return ""
 
     def explained(self, task: Task) -> Task:
@@ -116,6 +118,15 @@ class DisconnectWaits:
     @cached_property
     def _timing_out(self) -> list[Task]:
         return [task for task in self._lost if stops_on_disconnect(task.spec)]
+
+    @cached_property
+    def _of_removed_services(self) -> list[Task]:
+        view = self._view
+        removed = (
+            key for key in view.tasks_by_service if key not in view.services or view.services[key].pending_delete
+        )
+        tasks = (task for service_id in removed for task in view.tasks_of_service(service_id).values())
+        return [task for task in tasks if stops_on_disconnect(task.spec) and is_end_awaited(view, task)]
 
     def _stopping(self, service_id: str) -> list[Task]:
         if service_id not in self._unwanted:
@@ -166,6 +177,11 @@ def _precedes(old: Task, new: Task) -> bool:
         return False
     if old.service_id == new.service_id:
         return old.desired_state == TASK_STATE_REMOVE or old.job_iteration != new.job_iteration
+    return _takes_over(old, new)
+
+
+def _takes_over(old: Task, new: Task) -> bool:
+    """Say whether a task of another service has the old one's name, or writes its data."""
     has_same_name = old.service_annotations.name == new.service_annotations.name
     return has_same_name or bool(common_data(written_data(old.spec), written_data(new.spec)))
 
