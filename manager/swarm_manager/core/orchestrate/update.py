@@ -258,6 +258,10 @@ class Update:
     def _replace(self, slot: Slot, task: Task, *, is_update: bool) -> bool:
         """Replace the task, unless earlier replacements failed too recently or too often. Return whether it did."""
         is_outdated = self._is_outdated if is_update else self._reconciler.is_unstable
+        serving = slot.wanted()[0]
+        if serving.id == task.replaces and self._reconciler.txn.is_ready(serving) and not is_outdated(serving):
+            self._reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)  # rolled back before it took over
+            return True
         service = self._reconciler.service
         not_before_ns = earliest_start_ns(slot, service.spec.task.restart, or_superseded(service, is_outdated))
         if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
