@@ -2,7 +2,13 @@
 
 import pytest
 from swarm_api.ids import new_id
-from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_SHUTDOWN, Mount, UpdateConfig
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    NODE_AVAILABILITY_MAINTENANCE,
+    TASK_STATE_SHUTDOWN,
+    Mount,
+    UpdateConfig,
+)
 from swarm_manager.control.service_updates import past_budget, restarted
 from swarm_manager.core import planner
 from swarm_manager.core.orchestrate.budget import blocked, charged, unavailable
@@ -180,3 +186,28 @@ def test_a_fix_within_the_start_period_reaches_all_members_that_wait_for_each_ot
     release(cluster)
     cluster.run(1)
     assert updated(cluster) == [1, 2, 3]
+
+
+def test_a_global_task_counts_from_the_moment_of_its_drain():
+    """The planner will stop it without asking again."""
+    cluster = SimulatedCluster("n1", "n2")
+    spec = service_spec("db")
+    spec.max_unavailable = 1
+    getattr(spec, "global").SetInParent()
+    cluster.create(spec)
+    cluster.run(10)
+    first, second = cluster.running("db")
+    cluster.set_availability(first.node_id, NODE_AVAILABILITY_DRAIN)
+    assert blocked(cluster.snapshot, [second])
+
+
+def test_a_plan_charges_a_sidecar_that_it_leaves_for_later():
+    cluster = members(0)
+    sidecar = service_spec("agent", replicas=3, networks=("service:db",))
+    sidecar.max_unavailable = 1
+    cluster.create(sidecar)
+    cluster.run(10)
+    release(cluster)
+    plan = planner.plan(cluster.snapshot, cluster.now, planner.ALL, iter(new_id, ""), covers=lambda key: key == "s-db")
+    cluster.put(*charged(cluster.snapshot, cluster.running("agent")[-1:]))
+    assert cluster.propose(plan.changes).stale

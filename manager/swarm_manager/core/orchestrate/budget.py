@@ -83,8 +83,10 @@ def charged(view: View, tasks: Iterable[Task]) -> list[Service]:
 
 
 def charge_plan(txn: PlanningTransaction, service_ids: Iterable[str]) -> None:
-    """Charge those of these services of which the plan has made a slot unavailable."""
-    for service in filter(None, map(txn.services.get, sorted(service_ids))):
+    """Charge those of these services and their sidecars of which the plan has made a slot unavailable."""
+    planned = filter(None, map(txn.services.get, service_ids))
+    concerned = {key for service in planned for key in (service.id, *sidecars_of(txn, service))}
+    for service in filter(None, map(txn.services.get, sorted(concerned))):
         if service.spec.max_unavailable and unavailable(txn, service).keys() - unavailable(txn.base, service).keys():
             txn.put(SERVICE.number, _with_disruption(service))
 
@@ -184,6 +186,8 @@ def _why_taken(view: View, task: Task) -> str:
         return f"is on node {view.name_of_node(node.id)}, which is down"
     if node.spec.availability == NODE_AVAILABILITY_MAINTENANCE:
         return f"is on node {view.name_of_node(node.id)}, which is in maintenance"
+    if node.spec.availability == NODE_AVAILABILITY_DRAIN and not task.slot:  # only replicas wait for their turn
+        return f"is on node {view.name_of_node(node.id)}, which is drained"
     holding = (series for series in view.backup_series.values() if series.run.holds_tasks)
     if any(series.spec.node_id == node.id and name_of(series) in local_data(task, node) for series in holding):
         return _IN_BACKUP
