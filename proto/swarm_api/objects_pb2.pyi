@@ -2912,6 +2912,7 @@ class Volume(_message.Message):
     REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
     ANONYMOUS_FIELD_NUMBER: _builtins.int
     GIVEN_UP_NODE_IDS_FIELD_NUMBER: _builtins.int
+    OUTDATED_NODE_IDS_FIELD_NUMBER: _builtins.int
     HAS_SLOT_GAPS_FIELD_NUMBER: _builtins.int
     DISPLACED_FIELD_NUMBER: _builtins.int
     STOPPED_FOR_FIELD_NUMBER: _builtins.int
@@ -2950,6 +2951,10 @@ class Volume(_message.Message):
         """Nodes that were down when their copy was replaced or given up. No task gets it, and only a user deletes it."""
 
     @_builtins.property
+    def outdated_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Those of them whose replica was recreated. Their copies are deleted with the volume."""
+
+    @_builtins.property
     def displaced(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume.NodeData]:
         """The `users` of copies that were given up. They start empty, and never in the copy of another slot."""
 
@@ -2971,6 +2976,7 @@ class Volume(_message.Message):
         removal_error: _builtins.str = ...,
         anonymous: Global___Volume.Anonymous | None = ...,
         given_up_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        outdated_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         has_slot_gaps: _builtins.bool = ...,
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
@@ -2978,7 +2984,7 @@ class Volume(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

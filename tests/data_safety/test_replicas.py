@@ -1,16 +1,23 @@
 """A lost replica starts empty on another node only when that is safe, and says what it waits for."""
 
+from dataclasses import replace
+
 import pytest
+from swarm_api.control_pb2 import DeleteVolumesRequest, RemoveStackRequest, ServiceProgress
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
+from swarm_manager.core.backups.doubts import has_other_data
+from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.events.volumes import events_of_volume
 from swarm_manager.core.orchestrate.disconnects import presume_stopped
 from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.schedule.copies import Copy
-from swarm_manager.core.state.times import timestamp
+from swarm_manager.core.state.times import SECOND_NS, timestamp
 
-from tests.data_safety.project import Entry
-from tests.data_safety.replica_run import ReplicaRun
+from tests.data_safety.project import STACK, Entry
+from tests.data_safety.replica_run import VOLUMES, ReplicaRun
 from tests.data_safety.run import parse, seeded_run
 
 
@@ -137,3 +144,77 @@ def test_a_restore_on_another_node_is_no_recreation(run):
     new = restored(old, "n2", "n1", timestamp(1))
     new.data[0].state = Copy.STATE_PLANNED
     assert not list(events_of_volume(run.world.snapshot, old, new))
+
+
+@pytest.mark.parametrize(
+    ("steps", "fails"),
+    [
+        ("replicate 3 1; node-rm n1", False),
+        ("replicate 3 0; node-rm n1", False),
+        ("replicate 1 2; node-rm n1", True),
+        ("replicate 3 0; node-rm n1; node-rm n2", True),
+    ],
+)
+def test_a_deploy_fails_only_if_the_replica_cannot_be_recreated(run, steps, fails):
+    take(run, f"{steps} +0")
+    (service_id,) = run.world.snapshot.services
+    verdicts = set()
+    while not run.world.advance(1):
+        verdicts.add(progress(run.world.snapshot, service_id, run.world.now_ns + 3600 * SECOND_NS).verdict)
+    assert (ServiceProgress.VERDICT_FAILED in verdicts) == fails
+
+
+def delete_all(run):
+    run._manager.request(RemoveStackRequest(id=STACK))
+    run._manager.request(DeleteVolumesRequest(volumes=VOLUMES, force=True))
+    run.world.copies.clear()
+    run.world.homes.clear()
+    take(run, "wait 1")
+
+
+def test_the_old_copy_goes_with_its_volume(run):
+    take(run, "replicate 2 1; cut n1; wait 31; heal n1")
+    delete_all(run)
+    assert not any(host.disk for host in run.world.hosts.values())
+
+
+def test_the_old_copy_stays_if_no_newer_one_is_in_reach(run):
+    take(run, "replicate 2 1; cut n1; wait 31; heal n1; cut n2; cut n3")
+    delete_all(run)
+    assert set(run.world.hosts["n1"].disk) == set(VOLUMES)
+
+
+def first_copy(run):
+    return next(covered for covered in covered_copies(run.world.snapshot) if covered.copy.users[0].endswith("/1"))
+
+
+def backed_up(run):
+    series = current_series(run.world.snapshot, first_copy(run), "series", 0)
+    series.records.add(taken_s=run.world.now_ns // SECOND_NS)
+    return series
+
+
+def is_doubted(run, series):
+    covered = replace(first_copy(run), series=series)
+    return has_other_data(current_series(run.world.snapshot, covered, "", 0), covered.mark)
+
+
+def test_backups_of_the_new_copy_are_good_once_its_replica_is_ready(run):
+    run.replicate("2", "1")
+    run.spec.task.container.healthcheck.readiness = True
+    take(run, "new-image; wait 1")
+    series = backed_up(run)
+    take(run, "cut n1; wait 31; unhealthy n3")
+    assert is_doubted(run, series)
+    take(run, "ready n3")
+    assert not is_doubted(run, series)
+    series.run.SetInParent()  # it may have begun earlier
+    assert is_doubted(run, series)
+
+
+def test_backups_are_doubtful_if_all_replicas_began_again(run):
+    take(run, "replicate 2 1; wait 1")
+    series = backed_up(run)
+    delete_all(run)
+    take(run, "apply")
+    assert is_doubted(run, series)

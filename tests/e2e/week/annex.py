@@ -46,7 +46,7 @@ def lose_a_member_until_it_is_recreated(week: Week) -> None:
         for member in (*survivors, new):
             assert member.run("cat", "/data/founder").strip() == member.task_id
         assert lost.host.run(["cat", f"{old_copy}/founder"]).stdout.strip() == lost.task_id
-        week.shop.cli("volume", "rm", "--node", lost.host.name, Path(old_copy).parent.name)
+    assert lost.host.run(["test", "-e", f"{old_copy}/founder"], check=False).returncode, "it outlived its volume"
 
 
 def cut_off_the_only_writer(week: Week) -> None:

@@ -12,8 +12,9 @@ from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import is_folder
 
-from swarm_manager.core.backups.doubts import accept, follow_copy
+from swarm_manager.core.backups.doubts import accept, follow_copy, has_other_data
 from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.replicas import is_refilled
 from swarm_manager.core.backups.retention import staying_ids
 from swarm_manager.core.rehearsal import (
     REHEARSAL,
@@ -46,6 +47,10 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
         spec.replicated = covered.policy.replicated
     if cluster_version(view.cluster) >= Release(0, 4) and copy.node_id:
         follow_copy(series, copy, covered.mark)
+        # A backup that is under way may have begun before the copy was complete.
+        may_follow = has_other_data(series, covered.mark) and not series.HasField("run")
+        if may_follow and is_refilled(view, covered.service, copy, series):
+            series.baseline.copy.CopyFrom(covered.mark)
     return series
 
 

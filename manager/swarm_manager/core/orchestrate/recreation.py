@@ -24,6 +24,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted, quorum_of
 
 from swarm_manager.core.orchestrate.lost_copies import missed_since_ns, without_copy
+from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.volume_work import why_held
@@ -105,6 +106,7 @@ class _Replica:
             changed = without_copy(txn.volumes[volume.id], copy.node_id)
             if copy.node_id in txn.nodes:
                 changed.given_up_node_ids.append(copy.node_id)
+                changed.outdated_node_ids.append(copy.node_id)
             txn.put(VOLUME.number, changed)
         return place(txn, [txn.tasks[self.task.id]])
 
@@ -112,7 +114,15 @@ class _Replica:
         """Put a sentence before the reason that this plan's scheduler has given."""
         status = self.task.status
         reason = outlook if outlook.endswith(status.err) else f"{outlook} {status.err}"
-        self._txn.set_waiting(self.task, status.waiting_for, reason)
+        # A wait for data fails a deploy at once, and tells the operator that data are lost.
+        waiting_for = TaskStatus.WAITING_FOR_NODE if self._has_sources() else status.waiting_for
+        self._txn.set_waiting(self.task, waiting_for, reason)
+
+    def _has_sources(self) -> bool:
+        """Say whether enough other replicas still have their data, ready or not."""
+        intact = {task.slot for task in _wanted(self._txn, self._service) if not lost_data(self._txn, task)}
+        replicas = self._service.spec.replicated.replicas
+        return bool(intact) and len(intact) >= min(replicas - 1, quorum_of(replicas))
 
     @cached_property
     def _copies(self) -> list[tuple[Volume, Copy]]:

@@ -36,7 +36,15 @@ def nodes_to_clear(view: View, volume: Volume) -> list[str]:
     if has_options(volume) and not volume.data:
         return sorted(view.nodes)
     # What occupies a copy's place was never part of this volume.
-    return [data.node_id for data in volume.data if data.node_id in view.nodes and data.state != data.STATE_OCCUPIED]
+    own = [data.node_id for data in volume.data if data.node_id in view.nodes and data.state != data.STATE_OCCUPIED]
+    return [*(node_id for node_id in _nodes_with_outdated_copy(view, volume) if node_id not in own), *own]
+
+
+def _nodes_with_outdated_copy(view: View, volume: Volume) -> list[str]:
+    """Return those that are up. With no newer copy in reach, return none: theirs may be all that is left."""
+    if all(data.state != data.STATE_PRESENT or view.node_is_gone(data.node_id) for data in volume.data):
+        return []
+    return [node_id for node_id in volume.outdated_node_ids if not view.node_is_gone(node_id)]
 
 
 def volumes_of(view: View, task: Task) -> set[str]:

@@ -79,5 +79,6 @@ def note_given_up(view: View, volume: Volume, copy: Copy | None) -> None:
 
 def forget_given_up(volume: Volume, node_id: str) -> None:
     """Note that a node has no given-up copy any more: it is deleted, replaced or in use again."""
-    if node_id in volume.given_up_node_ids:
-        volume.given_up_node_ids.remove(node_id)
+    for node_ids in (volume.given_up_node_ids, volume.outdated_node_ids):
+        if node_id in node_ids:
+            node_ids.remove(node_id)
