@@ -10,6 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 
 SLOT = int(os.environ["SLOT"])
+if SLOT > 3:  # it could become the primary, where the proxies and backups would not find it
+    sys.exit("This example works with three members; scale the service back to 3.")
 OTHER_SLOTS = [slot for slot in (1, 2, 3) if slot != SLOT]
 _EMPTY_PORTS = {"etcd": 7001, "db": 7002}  # open only while a member waits without data
 
