@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 from swarm_api.control_pb2 import DeleteVolumesRequest, RemoveStackRequest, ServiceProgress
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.backups.doubts import has_other_data
@@ -14,6 +15,7 @@ from swarm_manager.core.orchestrate.disconnects import presume_stopped
 from swarm_manager.core.orchestrate.lost_copies import restored
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, timestamp
 
 from tests.data_safety.project import STACK, Entry
@@ -182,6 +184,15 @@ def test_the_old_copy_stays_if_no_newer_one_is_in_reach(run):
     take(run, "replicate 2 1; cut n1; wait 31; heal n1; cut n2; cut n3")
     delete_all(run)
     assert set(run.world.hosts["n1"].disk) == set(VOLUMES)
+
+
+def test_down_names_an_old_copy_that_it_cannot_delete(run):
+    take(run, "replicate 2 1; cut n1; wait 31")
+    for volume in map(copy_of, run.world.snapshot.volumes.values()):
+        volume.spec.annotations.labels[STACK_LABEL] = STACK
+        run.world.put(volume)
+    removed = run._manager.request(RemoveStackRequest(id=STACK, remove_volumes=True))
+    assert "A given-up copy of data stays on n1" in " ".join(removed.warnings)
 
 
 def first_copy(run):

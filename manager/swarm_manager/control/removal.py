@@ -89,7 +89,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
             response.changes.append(_kept(volume, reason))
             continue
         try:
-            delete_volume(view, changes, volume, removed_services=removed)
+            response.warnings.extend(delete_volume(view, changes, volume, removed_services=removed))
             response.changes.append(_removed(volume))
         except RefusedError as error:
             response.errors.append(str(error))
