@@ -322,7 +322,11 @@ def upgrade(
 @click.command()
 @click.argument("names", nargs=-1, type=_MACHINE, metavar="[[USER@]HOST...]")
 @click.option("--run", "command", metavar="COMMAND", help="Shell command to run as root before each reboot.")
-@click.option("--if-required", is_flag=True, help="Reboot only machines that have /run/reboot-required, after --run.")
+@click.option(
+    "--if-required",
+    is_flag=True,
+    help="Reboot only machines that have a new kernel or /run/reboot-required, after --run.",
+)
 @click.option(
     "--balancer-wait",
     "balancer_wait_s",

@@ -22,7 +22,9 @@ from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.plan import Say, Step
 
 BOOT_ID_FILE = "/proc/sys/kernel/random/boot_id"
-_IS_REQUIRED = "test -e /run/reboot-required"
+# Debian's kernels leave the mark to optional packages, such as unattended-upgrades.
+_HAS_NEW_KERNEL = "find /boot -maxdepth 1 -name 'vmlinu[xz]*' -newerct @$(sed -n 's/^btime.//p' /proc/stat) | grep -q ."
+_IS_REQUIRED = f"test -e /run/reboot-required || {_HAS_NEW_KERNEL}"
 _REBOOT = "systemctl reboot"
 _POLL_INTERVAL_S = 1.0
 _SHORT_SCRIPT_S = 30.0
@@ -49,7 +51,7 @@ class RebootSettings:
 
 
 def requires_reboot(machine: Machine) -> bool:
-    """Say whether a package has asked for a reboot."""
+    """Say whether a package has asked for a reboot, or a kernel was installed since the boot."""
     return machine.connection.run(_IS_REQUIRED).code == 0
 
 

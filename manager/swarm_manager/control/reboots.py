@@ -4,6 +4,7 @@ from swarm_api.kinds import NODE
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node, NodeReboot
 from swarm_api.reboots_pb2 import AdvanceRebootRequest, AdvanceRebootResponse, StartRebootRequest, StartRebootResponse
+from swarm_api.states import has_left
 
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.control.writes import write
@@ -103,5 +104,5 @@ def _refuse_out_of_turn(view: View, node: Node, request: AdvanceRebootRequest) -
 
 
 def _refuse_unfinished(node: Node) -> None:
-    if node.reboot.stage > NodeReboot.STAGE_DUE:
+    if node.reboot.stage > NodeReboot.STAGE_DUE and not has_left(node):
         raise RefusedError(f"The reboot of {node_name(node)} has to be finished or cancelled first.")

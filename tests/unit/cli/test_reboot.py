@@ -1,5 +1,6 @@
 """What `cluster reboot` decides before it changes anything; tests/e2e/soak_reboot.py runs it."""
 
+import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -8,7 +9,7 @@ from swarm_api.objects_pb2 import Node, NodeReboot
 from swarm_api.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY
 from swarm_cli.remote.machine import Facts, Machine
 from swarm_cli.remote.reboot import choose_due, refusal
-from swarm_cli.remote.reboot_turn import BOOT_ID_FILE
+from swarm_cli.remote.reboot_turn import _IS_REQUIRED, BOOT_ID_FILE
 
 from tests.unit.cli.conftest import Run
 
@@ -47,3 +48,21 @@ def test_it_refuses_machines_that_it_could_not_bring_back() -> None:
 @pytest.mark.parametrize("options", ["--run=", "--force --timeout=0", "--cancel --print", "--cancel n1"])
 def test_options_without_effect_are_refused(options: str, swarm: Run) -> None:
     assert swarm("cluster", "reboot", *options.split()).code == 2
+
+
+@pytest.mark.parametrize(
+    ("file", "booted_s", "is_required"),
+    [
+        ("run/reboot-required", 1, True),
+        ("boot/vmlinuz-6.12", 1, True),
+        ("boot/vmlinuz-6.12", 2**32, False),
+        ("boot/initrd.img-6.12", 1, False),
+        ("run/other", 1, False),
+    ],
+)
+def test_a_kernel_that_came_after_the_boot_requires_another(tmp_path, file, booted_s, is_required) -> None:
+    for name, text in ((file, ""), ("proc/stat", f"ctxt 7\nbtime {booted_s}\n")):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text)
+    done = subprocess.run(["sh", "-c", _IS_REQUIRED.replace(" /", " ./")], cwd=tmp_path, check=False)
+    assert (done.returncode == 0) == is_required

@@ -229,3 +229,13 @@ async def test_a_node_that_a_user_activates_is_not_rebooted(run):
     assert run.node.reboot.stage == NodeReboot.STAGE_DUE
     with pytest.raises(RefusedError, match="changed the availability"):
         await run.advance("BOOTING")
+
+
+async def test_a_machine_that_leaves_during_its_turn_holds_up_no_other(run):
+    await run.start("n2", "m1")
+    await run.advance("MOVING WITHDRAWN", id="n2")
+    left = copy_of(run.cluster.snapshot.nodes["n2"])
+    left.status.left = True
+    run.cluster.put(left)
+    await run.start("m1")
+    assert await run.advance("MOVING") == ""
