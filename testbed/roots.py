@@ -61,13 +61,14 @@ def layers(release: str, installed: Sequence[str] = ()) -> list[Path]:
     """The folders that make up a root with these further packages, the uppermost first. They must not be changed."""
     if release not in RELEASES:
         raise TestbedError(f"there is no root of {release}: there is {', '.join(RELEASES)}")
-    root = _cached(release, [_CUSTOMIZE, *_INSTALLED], lambda target: _bootstrap(release, target))
+    root = cached(release, [_CUSTOMIZE, *_INSTALLED], lambda target: _bootstrap(release, target))
     if not installed:
         return [root]
-    return [_cached(release, [root.name, _INSTALL, *installed], lambda target: _install(root, installed, target)), root]
+    return [cached(release, [root.name, _INSTALL, *installed], lambda target: _install(root, installed, target)), root]
 
 
-def _cached(release: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
+def cached(release: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
+    """Return the folder that `make` fills, once for each recipe."""
     folder = cache_folder().with_name("roots") / release
     target = folder / hashlib.sha256(" ".join(recipe).encode()).hexdigest()[:16]
     with locked(folder):
