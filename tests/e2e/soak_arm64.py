@@ -1,4 +1,4 @@
-"""`scripts/soak arm64`: the package for arm64 in an emulated root, as a manager beside one on amd64.
+"""`scripts/soak arm64`: the package for arm64 in an emulated root, as a manager next to one on amd64.
 
 The root has no engine and cannot change the network, so it runs no task.
 """

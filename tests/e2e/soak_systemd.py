@@ -1,6 +1,6 @@
 """`scripts/soak systemd`: the shop on Debian 13, through reboots and upgrades by apt.
 
-The tests share one cluster. After each, the week's judge looks for every acknowledged order. A witness runs beside the
+The tests share one cluster. After each, the week's judge looks for every acknowledged order. A witness runs next to the
 shop: it needs no database, so none of its requests may fail, and it notes how it is stopped.
 """
 

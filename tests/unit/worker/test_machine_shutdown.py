@@ -72,7 +72,7 @@ def test_a_standalone_container_keeps_its_task_and_is_not_restarted() -> None:
 
 class SessionWithoutLeader:
     async def flush(self, timeout_s: float) -> None:
-        """Nobody takes the reports."""
+        """No one takes the reports."""
 
     def hears_leader(self) -> bool:
         return False
