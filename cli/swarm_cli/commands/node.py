@@ -222,23 +222,25 @@ node.add_command(rebalance)
 
 @node.command("promote")
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
-def promote(names: tuple[str, ...]) -> None:
+@ignore_budget_option
+def promote(names: tuple[str, ...], ignore_budget: bool) -> None:
     """Promote nodes to managers."""
     if warning := warning_of_promotion(current().client.info(), len(names)):
         warn(warning)
-    _set_role(names, NodeRole.NODE_ROLE_MANAGER, "promoted to a manager")
+    _set_role(names, NodeRole.NODE_ROLE_MANAGER, "promoted to a manager", ignore_budget=ignore_budget)
 
 
 @node.command("demote")
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
 @yes_option
-def demote(names: tuple[str, ...], yes: bool) -> None:
+@ignore_budget_option
+def demote(names: tuple[str, ...], yes: bool, ignore_budget: bool) -> None:
     """Demote managers to workers.
 
     Prompts for confirmation if the cluster could not tolerate a manager failure afterwards.
     """
     _ask_for_demotion(names, yes=yes)
-    _set_role(names, NodeRole.NODE_ROLE_WORKER, "demoted to a worker")
+    _set_role(names, NodeRole.NODE_ROLE_WORKER, "demoted to a worker", ignore_budget=ignore_budget)
 
 
 def _ask_for_demotion(names: tuple[str, ...], *, yes: bool) -> None:
@@ -247,12 +249,12 @@ def _ask_for_demotion(names: tuple[str, ...], *, yes: bool) -> None:
         ask(cost, yes=yes)
 
 
-def _set_role(names: tuple[str, ...], role: NodeRole.ValueType, done: str) -> None:
+def _set_role(names: tuple[str, ...], role: NodeRole.ValueType, done: str, *, ignore_budget: bool) -> None:
     def act(name: str) -> None:
         def change(spec: NodeSpec) -> None:
             spec.role = role
 
-        current().client.nodes.edit(name, change)
+        current().client.nodes.edit(name, change, ignore_budget=ignore_budget)
         echo(f"{name} {done}.")
 
     each(names, "change", act)

@@ -67,3 +67,13 @@ def test_a_drain_that_moves_data_takes_no_second_member(cluster: ServedCluster, 
     cluster.lose_node("n3")
     assert "The budget of db" in swarm("node", "drain", "--move-volumes", "n2").err.splitlines()[-1]
     assert cluster.core.nodes_of("db") == ["n1", "n2"]
+
+
+def test_a_change_of_role_that_evicts_can_be_forced(cluster: ServedCluster, swarm: Run) -> None:
+    swarm("service", "update", "-d", "--constraint-add", "node.role==worker", "db")
+    cluster.run()
+    cluster.lose_node("n3")
+    assert "--ignore-budget" in swarm("node", "promote", "n2").err
+    assert "n2" in cluster.core.nodes_of("db")
+    assert swarm("node", "promote", "--ignore-budget", "n2").code == 0
+    assert "n2" not in cluster.core.nodes_of("db")
