@@ -9,6 +9,8 @@ import pytest
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import LeaveRequest
 from swarm_api.security.identity import ROLE_WORKER
+from swarm_worker import procfs
+from swarm_worker.manager_link.contact import CONTACT_FILE
 from swarm_worker.node import address_watch, lifecycle
 from swarm_worker.node.address_watch import GRACE_S, AddressState, AddressWatch, address_towards, has_its_address
 from swarm_worker.node.storage import NodeStore
@@ -128,3 +130,15 @@ async def test_a_node_that_waits_for_its_address_can_leave(tmp_path: Path, clust
         await this.control.Leave(LeaveRequest(force=True), timeout=20)
         assert this.node.services is None
     assert NodeStore(tmp_path / "state").load_node() is None
+
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+async def test_a_node_that_may_have_to_stop_tasks_does_not_wait_for_its_address(
+    tmp_path: Path, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, has_rebooted: bool
+) -> None:
+    make_node(tmp_path, cluster.ca, cluster.address, address=HERE, listen="")
+    monkeypatch.setattr(address_watch, "is_on_this_machine", lambda _address: False)
+    (tmp_path / "run").mkdir(exist_ok=True)
+    (tmp_path / "run" / CONTACT_FILE).write_text(f"{'earlier' if has_rebooted else procfs.boot_id()} 1.0")
+    async with machine(tmp_path, may_wait=True) as this:
+        assert (this.node.services is None) == has_rebooted

@@ -12,6 +12,7 @@ from swarm_api.files.atomic_file import write_private
 
 from swarm_worker import procfs
 
+CONTACT_FILE = "last-heartbeat"
 _CHECK_PERIOD_S = 0.5
 
 log = structlog.get_logger(__name__)
@@ -20,6 +21,15 @@ log = structlog.get_logger(__name__)
 def since_boot_s() -> float:
     """Read the clock that all processes of a machine share, and that goes on while it is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def last_contact_s(path: Path) -> float:
+    """Read when the last confirmed heartbeat was sent; -inf if there was none since the machine booted."""
+    with contextlib.suppress(OSError, ValueError):
+        boot_id, sent_at_s = path.read_text().split()
+        if boot_id == procfs.boot_id():
+            return float(sent_at_s)
+    return -inf
 
 
 class LeaderContact:
@@ -37,7 +47,7 @@ class LeaderContact:
         self._on_silence = on_silence
         self._clock = clock
         self._boot_id = procfs.boot_id()
-        self._sent_at_s = self._load()
+        self._sent_at_s = last_contact_s(path)
         self._unsaved = asyncio.Event()
         self._checks = asyncio.Event()
 
@@ -72,10 +82,3 @@ class LeaderContact:
                 await asyncio.to_thread(write_private, self._path, content, durable=False)
             except OSError as error:
                 log.debug("the time of the last heartbeat could not be saved", error=str(error))
-
-    def _load(self) -> float:
-        with contextlib.suppress(OSError, ValueError):
-            boot_id, sent_at_s = self._path.read_text().split()
-            if boot_id == self._boot_id:
-                return float(sent_at_s)
-        return -inf

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import socket
 from datetime import datetime
+from math import inf
 
 import grpc
 import structlog
@@ -29,6 +30,7 @@ from swarm_api.types_pb2 import NodeRole
 from swarm_worker.config import Config
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
+from swarm_worker.manager_link.contact import CONTACT_FILE, last_contact_s
 from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
 from swarm_worker.node import join, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address
@@ -66,7 +68,8 @@ class NodeLifecycle:
     def start(self, *, may_wait: bool = False) -> None:
         """Run the node's services, if this machine is a node. `status` tells what is wrong with its identity.
 
-        With `may_wait`, a node whose address this machine does not have (yet) is left to `follow_address`.
+        With `may_wait`, a node whose address this machine does not have (yet) is left to `follow_address`, unless
+        it may have to stop tasks before that wait is over.
         """
         self._damage = ""
         try:
@@ -77,7 +80,7 @@ class NodeLifecycle:
             return
         if identity is None:
             log.info("not part of a cluster: waiting for 'swarm-cli init' or 'swarm-cli join'")
-        elif may_wait and not has_its_address(identity.node):
+        elif may_wait and not has_its_address(identity.node) and not self._may_have_tasks_to_stop():
             self._waiting = identity
             log.warning("waiting for this machine to have its address", address=identity.node.advertise_address)
         else:
@@ -310,6 +313,10 @@ class NodeLifecycle:
             )
         await self._rejoin(RejoinRequest(advertise_address=address, remote_addresses=managers))
         log.warning("this machine's address changed", old=node.advertise_address, new=address)
+
+    def _may_have_tasks_to_stop(self) -> bool:
+        """Say whether a task that stops on a disconnect may run. Heartbeats are confirmed only for such tasks."""
+        return last_contact_s(self._config.run_dir / CONTACT_FILE) > -inf
 
     def _stop_waiting(self) -> None:
         identity, self._waiting = self._waiting, None

@@ -32,7 +32,7 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.core.stuck import StuckTasks
 from swarm_worker.manager_link.barrier import Barrier
-from swarm_worker.manager_link.contact import LeaderContact
+from swarm_worker.manager_link.contact import CONTACT_FILE, LeaderContact
 from swarm_worker.net.reconciler import Network, NetworkReconciler, OnProgrammed
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import FileContent, PinCopy, ProvideImage, TaskExecutor, no_copy, only_pull
@@ -81,7 +81,7 @@ class Agent:
         self.described = asyncio.Event()
         self._machine = Machine()
         self.contact = LeaderContact(
-            (run_dir or assignments_file.path.parent) / "last-heartbeat",
+            (run_dir or assignments_file.path.parent) / CONTACT_FILE,
             is_needed=lambda: any(map(needs_leader, self._machine.records.values())),
             on_silence=lambda silence_s: self.post(events.SilenceMeasured(silence_s)),
         )
