@@ -46,13 +46,25 @@ def rebalance(
         else:
             echo("Nothing to move: the nodes are balanced.")
     ids = list(dict.fromkeys(move.service_id for move in answer.moves))
+    if ids and not dry_run and not wait.detach:
+        _wait_until_rebalanced(session.client, ids, wait)
+
+
+def _wait_until_rebalanced(client: "Client", service_ids: Sequence[str], wait: Wait) -> None:
+    """Wait until the requests have ended; NotConvergedError if one expired while something held it up."""
+    last_seen: dict[str, GetServiceResponse] = {}
 
     def left() -> list[str]:
-        found = [session.client.services.get_with_progress(service_id) for service_id in ids]
-        return [_name_with_obstacle(one) for one in found if one.service.HasField("rebalance_asked_at")]
+        found = map(client.services.get_with_progress, service_ids)
+        requested = {one.service.id: one for one in found if one.service.HasField("rebalance_asked_at")}
+        last_seen.update(requested)
+        return [_name_with_obstacle(one) for one in requested.values()]
 
-    if ids and not dry_run and not wait.detach:
-        _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
+    _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
+    held_up = [service_id for service_id, one in last_seen.items() if one.progress.rebalance_waits_for]
+    if held_up and (moves := client.rebalancing.start(held_up, dry_run=True).moves):
+        names = sorted({_name_with_obstacle(last_seen[move.service_id]) for move in moves})
+        raise NotConvergedError(f"The rebalance ended with tasks left to move, so run it again: {', '.join(names)}.")
 
 
 def _name_with_obstacle(found: GetServiceResponse) -> str:

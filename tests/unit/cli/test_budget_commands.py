@@ -1,6 +1,10 @@
 """What commands say and do while a disruption budget is spent."""
 
+import time
+from types import SimpleNamespace
+
 import pytest
+from swarm_cli.actions import rebalance
 from swarm_manager.http.docker.translate.services import _update_json
 
 from tests.unit.served_cluster import on_loop
@@ -80,3 +84,22 @@ def test_a_rebalance_says_what_blocks_it_and_can_be_forced(cluster, swarm, ill, 
     assert not swarm("service", "rebalance", "--ignore-budget", "web", "--timeout", "5").code
     assert nodes_of(cluster, "web") == nodes_of(cluster, "agent") == ["n1", "n2"]
     assert not cluster.service("web").rebalance_ignores_budget
+
+
+@pytest.mark.parametrize("ill", ["web", "agent"])
+@pytest.mark.parametrize("recovers", [False, True])
+def test_a_blocked_rebalance_fails_if_it_expires(cluster, swarm, monkeypatch, ill, recovers):
+    create = ("service", "create", "-d", "--replicas", "2", "--max-unavailable", "1")
+    swarm(*create, "--name", "web", "app")
+    swarm(*create, "--name", "agent", "--network", "service:web", "app")
+    task = min(cluster.running(ill), key=lambda task: task.slot)
+    on_loop(lambda: cluster.core.set_ready(task, is_ready=False))
+    cluster.add_node("n2")
+
+    def pass_an_hour(_):
+        on_loop(lambda: cluster.core.set_ready(task, is_ready=recovers))
+        cluster.run(3601)
+
+    monkeypatch.setattr(rebalance, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pass_an_hour))
+    done = swarm("service", "rebalance", "web")
+    assert (done.code, "tasks left to move" in done.err) == ((0, False) if recovers else (4, True))
