@@ -250,3 +250,15 @@ def test_the_link_of_a_lost_manager_leads_to_another(cluster, web, links):
     stored = Alert(id="node_down/n2", kind="node_down", subject="n2", subject_kind="node")
     alert = Links(cluster.snapshot, "n1").in_alert(stored)
     assert (alert.link, alert.spare_link) == links
+
+
+def test_the_wait_for_a_task_that_is_cut_off_is_no_problem_of_its_own(cluster):
+    spec = service_spec("mail", replicas=len(cluster.snapshot.nodes))
+    spec.task.on_disconnect = spec.task.ON_DISCONNECT_STOP
+    service_id = cluster.create(spec)
+    cluster.run(20)
+    cluster.lose("n2")
+    cluster.run(30)
+    assert any("has been silent" in task.status.err for task in cluster.wanted("mail"))
+    assert [problem.kind for problem, _ in cluster.findings() if problem.service_id == service_id] == []
+    assert cluster.findings()[0].problem.kind == "node_down"

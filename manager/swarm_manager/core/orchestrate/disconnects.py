@@ -76,7 +76,7 @@ class DisconnectWaits:
     def reason(self, task: Task) -> str:
         """Say what the task waits for, as a sentence; empty if it may be placed."""
         view = self._view
-        if reason := self._awaited_silence(task):
+        if reason := self.awaited_silence(task):
             return reason
         service = view.services.get(task.service_id)
         if service is None or not stops_on_disconnect(service.spec.task):
@@ -97,13 +97,14 @@ class DisconnectWaits:
     def explained(self, task: Task) -> Task:
         """Return the task as users see it. Once it has a node, that writes its status and does not know of the wait."""
         is_prepared = task.desired_state == task.status.state == TASK_STATE_READY
-        if not is_prepared or not (reason := self._awaited_silence(task)):
+        if not is_prepared or not (reason := self.awaited_silence(task)):
             return task
         shown = copy_of(task)
         shown.status.err = reason
         return shown
 
-    def _awaited_silence(self, task: Task) -> str:
+    def awaited_silence(self, task: Task) -> str:
+        """Say which node's timeout the task waits for, as a sentence; empty if none."""
         view = self._view
         for old in self._timing_out:
             if old.id != task.id and _precedes(old, task):
