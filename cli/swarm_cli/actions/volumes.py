@@ -29,7 +29,12 @@ def move_volumes(
     if (move_id := client.volumes.move(names, node, source, ignore_budget=ignore_budget)) and not wait.detach:
         with goes_on_when_interrupted():
             moved = follow_move(client, names, move_id, wait.timeout_s, quiet=wait.quiet)
-        wait_for(session, services_of(client, moved), wait)
+        try:
+            wait_for(session, services_of(client, moved), wait)
+        except NotConvergedError:
+            for name in names:
+                echo(f"{name}: moved to {node}, but not all tasks of its services are ready", err=True)
+            raise
     if not (wait.detach or wait.quiet):
         for name in names:
             echo(f"{name}: {'moved to' if move_id else 'nothing to copy; its place is'} {node}", err=True)

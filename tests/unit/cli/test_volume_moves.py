@@ -14,6 +14,7 @@ from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferV
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
+from swarm_cli.actions.wait import Wait, wait_for
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.leader import volume_mover
 from swarm_manager.rpc.status import StatusError
@@ -312,3 +313,15 @@ def test_a_move_outlasts_the_command_and_each_phase_is_said_once(swarm: Run, nod
     assert (done.code, last) == (4, "Error: The move continues after 0.25 s; see 'swarm-cli volume ls'.")
     assert phases in ([], [f"{name}: checking both nodes" for name in NAMES])  # none, if the first look came late
     nodes.ends_on("n3")
+
+
+def test_the_command_says_that_it_moved_although_the_service_is_not_ready(
+    cluster: ServedCluster, swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    briefly = Wait(detach=False, quiet=False, timeout_s=0.01)
+    monkeypatch.setattr("swarm_cli.actions.volumes.wait_for", lambda session, ids, _: wait_for(session, ids, briefly))
+    cluster.hang_image("postgres")
+    with leading(nodes):
+        done = swarm("volume", "move", *NAMES, "n3")
+    assert "db_log: moved to n3, but" in done.err
+    assert done.code == 4 and "n3" in nodes.writers()
