@@ -4,6 +4,7 @@ from datetime import datetime
 
 from swarm_api.containers_pb2 import HealthLog
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec._recreation import has_health_test
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.types_pb2 import TaskState
 
@@ -54,8 +55,7 @@ def health_log_json(log: HealthLog) -> Json:
 def health_of(container: ClusterContainer) -> str:
     """Return starting, healthy or unhealthy; or nothing if it has no known health check."""
     task = container.task
-    check = task.spec.container.healthcheck
-    has_check = check.readiness or check.test[:1] not in ([], ["NONE"])
+    has_check = task.spec.container.healthcheck.readiness or has_health_test(task.spec)
     if task.spec.HasField("standalone") or not has_check:
         return task.status.container.run.health
     if task.status.unready:
