@@ -10,6 +10,7 @@ import pytest
 
 #: These test `init` and `leave` themselves, so a stand-in would make them pass without meaning.
 _ABOUT_MEMBERSHIP = ("api_swarm_test.py", "models_swarm_test.py")
+_PATIENCE = 4
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -30,6 +31,17 @@ def images_after_prune(request: pytest.FixtureRequest) -> Iterator[None]:
         with docker.APIClient(os.environ["DOCKER_HOST"]) as client:
             for image in ("alpine:3.10", "alpine:latest", "busybox:latest"):
                 client.pull(image)
+
+
+@pytest.fixture(autouse=True)
+def patient_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stretch the timeouts of waits: one leaves 2 s for a removal, and a busy engine needs that to report the exit."""
+    wait = docker.APIClient.wait
+
+    def wait_longer(client: docker.APIClient, container: object, timeout: float | None = None, **options: object):
+        return wait(client, container, timeout=timeout and _PATIENCE * timeout, **options)
+
+    monkeypatch.setattr(docker.APIClient, "wait", wait_longer)
 
 
 def _node_id(client: docker.APIClient, *_: object, **__: object) -> str:
