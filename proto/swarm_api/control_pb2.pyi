@@ -280,6 +280,9 @@ class GetInfoResponse(_message.Message):
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
     SERVICES_AWAITING_SPARE_FIELD_NUMBER: _builtins.int
+    STATE_BYTES_FIELD_NUMBER: _builtins.int
+    MAX_STATE_BYTES_FIELD_NUMBER: _builtins.int
+    QUOTAS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     node_id: _builtins.str
@@ -302,6 +305,10 @@ class GetInfoResponse(_message.Message):
     """why this manager cannot compact its log; empty: it can"""
     encrypted_overlays: _builtins.bool
     """all overlay networks are encrypted; release 0.1 does not say"""
+    state_bytes: _builtins.int
+    """with the tasks and revisions that services will cause"""
+    max_state_bytes: _builtins.int
+    """0: the manager's release has no limit"""
     @_builtins.property
     def managers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ManagerInfo]: ...
     @_builtins.property
@@ -311,6 +318,10 @@ class GetInfoResponse(_message.Message):
     @_builtins.property
     def services_awaiting_spare(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """ids of those with an image that is being copied to a second node"""
+
+    @_builtins.property
+    def quotas(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuotaUsage]:
+        """those that concern the caller"""
 
     def __init__(
         self,
@@ -334,16 +345,61 @@ class GetInfoResponse(_message.Message):
         snapshot_error: _builtins.str = ...,
         encrypted_overlays: _builtins.bool | None = ...,
         services_awaiting_spare: _abc.Iterable[_builtins.str] | None = ...,
+        state_bytes: _builtins.int = ...,
+        max_state_bytes: _builtins.int = ...,
+        quotas: _abc.Iterable[Global___QuotaUsage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "encrypted_overlays", b"encrypted_overlays"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "encrypted_overlays", b"encrypted_overlays", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "services", b"services", "services_awaiting_spare", b"services_awaiting_spare", "snapshot_error", b"snapshot_error", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "encrypted_overlays", b"encrypted_overlays", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "max_state_bytes", b"max_state_bytes", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "quotas", b"quotas", "services", b"services", "services_awaiting_spare", b"services_awaiting_spare", "snapshot_error", b"snapshot_error", "state_bytes", b"state_bytes", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__encrypted_overlays: _TypeAlias = _typing.Literal["encrypted_overlays"]  # noqa: Y015
     _WhichOneofArgType__encrypted_overlays: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__encrypted_overlays) -> _WhichOneofReturnType__encrypted_overlays | None: ...
 
 Global___GetInfoResponse: _TypeAlias = GetInfoResponse  # noqa: Y015
+
+@_typing.final
+class QuotaUsage(_message.Message):
+    """What a namespace uses of its quota."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    QUOTA_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    STATE_BYTES_FIELD_NUMBER: _builtins.int
+    UNLIMITED_REPLICAS_FIELD_NUMBER: _builtins.int
+    PEAK_BYTES_FIELD_NUMBER: _builtins.int
+    services: _builtins.int
+    replicas: _builtins.int
+    memory_bytes: _builtins.int
+    state_bytes: _builtins.int
+    unlimited_replicas: _builtins.int
+    """those without a memory limit"""
+    peak_bytes: _builtins.int
+    """an estimate of what rollbacks could make of state_bytes"""
+    @_builtins.property
+    def quota(self) -> _specs_pb2.NamespaceQuota: ...
+    def __init__(
+        self,
+        *,
+        quota: _specs_pb2.NamespaceQuota | None = ...,
+        services: _builtins.int = ...,
+        replicas: _builtins.int = ...,
+        memory_bytes: _builtins.int = ...,
+        state_bytes: _builtins.int = ...,
+        unlimited_replicas: _builtins.int = ...,
+        peak_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["quota", b"quota"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["memory_bytes", b"memory_bytes", "peak_bytes", b"peak_bytes", "quota", b"quota", "replicas", b"replicas", "services", b"services", "state_bytes", b"state_bytes", "unlimited_replicas", b"unlimited_replicas"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___QuotaUsage: _TypeAlias = QuotaUsage  # noqa: Y015
 
 @_typing.final
 class GetClusterRequest(_message.Message):

@@ -55,6 +55,7 @@ PUBLISHED_PORTS = (30000, 32767)  # where unnamed published ports are taken from
 MAX_REPLICAS = 100_000  # of one service; more is a typing error
 MAX_OBJECT_SIZE_BYTES = 512 * 1024  # one Raft entry holds at least this
 MAX_TASKS_SIZE_BYTES = 256 * 1024 * 1024  # of one service: its spec's size times the number of its tasks
+MAX_STATE_BYTES = 512 * 1024 * 1024  # unless the cluster's settings have another limit
 MAX_PUBLISHED_PORTS = 4096  # of one service; each is a chain of rules on every node
 MAX_DESCRIPTION_BYTES = 64 * 1024  # what a worker says of its machine
 MIN_FREE_DISK_BYTES = 100_000_000  # a disk with less is full

@@ -621,6 +621,7 @@ class SessionMessage(_message.Message):
     DIALS_FIELD_NUMBER: _builtins.int
     DIGESTS_FIELD_NUMBER: _builtins.int
     RESUMED_FIELD_NUMBER: _builtins.int
+    REPORT_DELAY_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     term: _builtins.int
     full: _builtins.bool
@@ -659,6 +660,10 @@ class SessionMessage(_message.Message):
         is among them, it does not repeat the reports that were acknowledged.
         """
 
+    @_builtins.property
+    def report_delay(self) -> _duration_pb2.Duration:
+        """For so long, reports of tasks that are being prepared or started wait for later ones to replace them. Unset: unchanged."""
+
     def __init__(
         self,
         *,
@@ -675,10 +680,11 @@ class SessionMessage(_message.Message):
         dials: _abc.Iterable[Global___Dial] | None = ...,
         digests: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         resumed: _abc.Iterable[_builtins.str] | None = ...,
+        report_delay: _duration_pb2.Duration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeat_period", b"heartbeat_period", "node", b"node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeat_period", b"heartbeat_period", "node", b"node", "report_delay", b"report_delay"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "digests", b"digests", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "resumed", b"resumed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "digests", b"digests", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "report_delay", b"report_delay", "resumed", b"resumed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -47,6 +47,8 @@ NEW_FEATURES: dict[str, str] = {
     "GetLogDrainRequest": "A log drain",
     "RemoveLogDrainRequest": "A log drain",
     "ClusterSpec.kept_logs": "Setting bounds for kept logs",
+    "ClusterSpec.namespace_quotas": "A quota",
+    "ClusterSpec.max_state_bytes": "Setting the limit of the state",
     "HealthConfig.readiness": "A readiness check",
     "Route.cors": "CORS on a route",
     "Route.rewrites": "Rewriting by pattern",

@@ -6,6 +6,7 @@ opens the state of all earlier ones, and serves their clients. Patch versions do
 """
 
 import re
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -46,11 +47,12 @@ class Release(NamedTuple):
 RELEASE = Release.of(VERSION)
 #: The oldest release whose nodes work alongside nodes of this one.
 PREVIOUS_RELEASE = Release(0, 3)
+_cluster_release = lru_cache(8)(Release.of)  # every write asks several times
 
 
 def cluster_version(cluster: "Cluster | None") -> Release:
     """The release whose formats and features the cluster uses."""
-    return Release.of("" if cluster is None else cluster.version)
+    return _cluster_release("" if cluster is None else cluster.version)
 
 
 def node_version(node: "Node") -> str:

@@ -1720,6 +1720,47 @@ class NamespacePolicy(_message.Message):
 Global___NamespacePolicy: _TypeAlias = NamespacePolicy  # noqa: Y015
 
 @_typing.final
+class NamespaceQuota(_message.Message):
+    """What a namespace may use, with the namespaces inside it. 0 means no limit."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    MAX_SERVICES_FIELD_NUMBER: _builtins.int
+    MAX_REPLICAS_FIELD_NUMBER: _builtins.int
+    MAX_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    MAX_STATE_BYTES_FIELD_NUMBER: _builtins.int
+    DEFAULT_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    max_services: _builtins.int
+    """jobs, one-off tasks and standalone containers count too"""
+    max_replicas: _builtins.int
+    """a global service has one for each node"""
+    max_memory_bytes: _builtins.int
+    """the sum of the replicas' memory limits"""
+    max_state_bytes: _builtins.int
+    """its part of the managers' state"""
+    default_memory_bytes: _builtins.int
+    """the memory limit of services that set none"""
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        max_services: _builtins.int = ...,
+        max_replicas: _builtins.int = ...,
+        max_memory_bytes: _builtins.int = ...,
+        max_state_bytes: _builtins.int = ...,
+        default_memory_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["default_memory_bytes", b"default_memory_bytes", "max_memory_bytes", b"max_memory_bytes", "max_replicas", b"max_replicas", "max_services", b"max_services", "max_state_bytes", b"max_state_bytes", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NamespaceQuota: _TypeAlias = NamespaceQuota  # noqa: Y015
+
+@_typing.final
 class RegistryMirror(_message.Message):
     """A registry that is asked before another one."""
 
@@ -1774,6 +1815,8 @@ class ClusterSpec(_message.Message):
     ROUTING_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
     KEPT_LOGS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_QUOTAS_FIELD_NUMBER: _builtins.int
+    MAX_STATE_BYTES_FIELD_NUMBER: _builtins.int
     task_history_limit: _builtins.int
     """past tasks kept for each slot; default 5"""
     subnet_prefix_length: _builtins.int
@@ -1789,6 +1832,8 @@ class ClusterSpec(_message.Message):
     """all overlay networks are encrypted, not only those that ask for it"""
     docker_port: _builtins.int
     """where every manager serves Docker's API with mutual TLS; 0: only on its socket"""
+    max_state_bytes: _builtins.int
+    """users can add nothing to a state of this size; default 512 MiB"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
     @_builtins.property
@@ -1849,6 +1894,8 @@ class ClusterSpec(_message.Message):
 
     @_builtins.property
     def kept_logs(self) -> Global___KeptLogsConfig: ...
+    @_builtins.property
+    def namespace_quotas(self) -> _containers.RepeatedCompositeFieldContainer[Global___NamespaceQuota]: ...
     def __init__(
         self,
         *,
@@ -1877,10 +1924,12 @@ class ClusterSpec(_message.Message):
         routing: _routing_pb2.RoutingConfig | None = ...,
         backup: Global___BackupPolicy | None = ...,
         kept_logs: Global___KeptLogsConfig | None = ...,
+        namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
+        max_state_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

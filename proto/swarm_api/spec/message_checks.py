@@ -33,16 +33,19 @@ def malformed(message: Message, path: str = "") -> Iterator[str]:
         if not _MIN_TIMESTAMP_S <= message.seconds <= _MAX_TIMESTAMP_S or not 0 <= message.nanos < _NANOS:
             yield f"{path} is not a time: {message.seconds} seconds and {message.nanos} nanoseconds."
         return
-    if not _has_checked_fields(message.DESCRIPTOR):
+    checked = _checked_fields(message.DESCRIPTOR)
+    if not checked:
         return  # listing the fields would copy each chunk of a stream
     for field, value in message.ListFields():
+        if field not in checked:
+            continue
         name = f"{path}.{field.name}" if path else field.name
         if field.message_type is not None:
-            for part in _messages(field, field.message_type, value):
+            for part in _messages(field, value):
                 yield from malformed(part, name)
         elif field.enum_type is not None:
             yield from _enums(field, value, name)
-        elif field.cpp_type in _FLOATS:
+        else:
             yield from (
                 f"{name} is {number}; it must be a finite number."
                 for number in _each(field, value)
@@ -67,6 +70,17 @@ def _has_nul(values: Iterable[object]) -> bool:
 
 
 @cache
+def _checked_fields(kind: Descriptor) -> frozenset[FieldDescriptor]:
+    """Return the fields of this type that can hold an invalid value."""
+    return frozenset(filter(_is_checked, kind.fields))
+
+
+def _is_checked(field: FieldDescriptor) -> bool:
+    if field.message_type is not None:
+        return _has_checked_fields(field.message_type)
+    return field.enum_type is not None or field.cpp_type in _FLOATS
+
+
 def _has_checked_fields(kind: Descriptor) -> bool:
     """Whether a message of this type can hold an invalid value, at any depth."""
     kinds = [kind]
@@ -81,12 +95,11 @@ def _has_checked_fields(kind: Descriptor) -> bool:
     return False
 
 
-def _messages(field: FieldDescriptor, kind: Descriptor, value: Any) -> Iterator[Message]:
+def _messages(field: FieldDescriptor, value: Any) -> Any:
     """The messages in a field; of a map, those among its values."""
-    if not kind.GetOptions().map_entry:
-        yield from _each(field, value)
-    elif kind.fields_by_name["value"].message_type is not None:
-        yield from value.values()
+    if field.is_repeated and isinstance(value, Mapping):
+        return [one for one in value.values() if isinstance(one, Message)]
+    return _each(field, value)
 
 
 def _each(field: FieldDescriptor, value: Any) -> Any:

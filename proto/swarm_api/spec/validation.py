@@ -42,6 +42,7 @@ from swarm_api.spec.permissions import permission_problems
 from swarm_api.spec.routing_config import routing_problems
 from swarm_api.spec.templates import data_template_problems
 from swarm_api.spec.validation_common import (
+    MIN_MEMORY_BYTES,
     cycle_problem,
     duration_problems,
     find_cycle,
@@ -339,6 +340,7 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
             yield f"--node-down-after must be longer than the {period.total_seconds():g}s between two heartbeats."
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
+    yield from _quotas(spec)
     yield from web_problems(spec.web)
     if spec.docker_port >= 2**16:
         yield f"The port of Docker's API is {spec.docker_port}; ports are from 1 to 65535."
@@ -363,6 +365,23 @@ def _policies(spec: ClusterSpec) -> Iterator[str]:
         for root in roots:
             if not root.startswith("/") or forbidden_source(Mount(type=Mount.TYPE_BIND, source=root)):
                 yield f"{root!r} cannot be opened to services: name an absolute path without the cluster's folders."
+
+
+def _quotas(spec: ClusterSpec) -> Iterator[str]:
+    quotas = spec.namespace_quotas
+    for name in _repeated(quota.namespace for quota in quotas):
+        yield f"namespace_quotas has more than one quota for {name}."
+    for size_bytes in (spec.max_state_bytes, *(quota.max_state_bytes for quota in quotas)):
+        if size_bytes and size_bytes < 2**20:
+            yield f"{size_bytes} bytes are too few for the state: give 1 MiB or more."
+    for quota in quotas:
+        if (error := namespace_error(quota.namespace)) is not None:
+            yield error
+        for size_bytes in (quota.max_memory_bytes, quota.default_memory_bytes):
+            if size_bytes and size_bytes < MIN_MEMORY_BYTES:
+                yield f"{size_bytes} bytes of memory are too few for a container: give 6 MiB or more."
+        if 0 < quota.max_memory_bytes < quota.default_memory_bytes:
+            yield f"The default memory limit of {quota.namespace} is above its memory quota: lower the default."
 
 
 # Stacks

@@ -10,7 +10,7 @@ from swarm_api.spec.constraints import ConstraintError, known_key, parse_constra
 from swarm_api.specs_pb2 import Placement
 from swarm_api.types_pb2 import ResourceRequirements, Share
 
-_MIN_MEMORY_BYTES = 6 * 2**20  # Docker refuses less
+MIN_MEMORY_BYTES = 6 * 2**20  # Docker refuses less
 _MAX_DURATION_S = 10 * 365 * 24 * 3600
 
 MAX_TEXT_LENGTH = 1024  # of what managers match against regular expressions
@@ -48,7 +48,7 @@ def resource_problems(wanted: ResourceRequirements) -> Iterator[str]:
                 f"task.resources.reservations.{name} is {reserved / size:.4g} {unit}, more than the "
                 f"{limit / size:.4g} {unit} of task.resources.limits.{name}."
             )
-    if 0 < limits.memory_bytes < _MIN_MEMORY_BYTES:
+    if 0 < limits.memory_bytes < MIN_MEMORY_BYTES:
         yield f"task.resources.limits.memory_bytes is {limits.memory_bytes} bytes; Docker needs at least 6 MiB."
     if limits.pids < 0:
         yield "task.resources.limits.pids is negative."
