@@ -20,13 +20,14 @@ class MemberClock:
 
     world: Clock
     rate: float = 1.0  # its seconds a second
+    spent_s: float = 0.0  # on work in the current step, during which the world stands still
     _since: float = 0.0
     _value: float = 0.0
 
     def __call__(self) -> float:
         world = self.world
         world.now += 1e-7
-        return self._value + (world.now - self._since) * self.rate
+        return self._value + (world.now + self.spent_s - self._since) * self.rate
 
     def set_rate(self, rate: float) -> None:
         """Run as fast as this from now on; what it shows does not jump."""

@@ -53,7 +53,11 @@ def _world(seed: int, sabotage: Sabotage) -> World:
     if sabotage.workload is None:
         sabotage = replace(sabotage, workload=workload)
     members, compact = sabotage.members or members, sabotage.compact_entries or compact
-    return World(seed, sabotage, members=members, compact_entries=compact, drift=drift)
+    world = World(seed, sabotage, members=members, compact_entries=compact, drift=drift)
+    if isinstance(world.workload, LogWorkload) and rng.random() < 0.25:  # clients that retry would swamp a slow leader
+        for member in world.members.values():
+            member.apply_s = rng.choice((0.0, 0.004, 0.02))
+    return world
 
 
 def _play(world: World, steps: int) -> None:

@@ -13,12 +13,12 @@ ROOT = Path(__file__).parents[2]
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 #: Where few histories show the violation, the search begins at one. After a change of the simulation it takes longer.
 FIRST_SEEDS = {
-    "barrier": 19,
-    "read-round": 26,
+    "barrier": 21,
+    "read-round": 80,
     "self-count": 169,
-    "snapshot-checks": 376,
-    "sync-before-ack": 19,
-    "vote": 25,
+    "snapshot-checks": 467,
+    "sync-before-ack": 37,
+    "vote": 32,
 }
 HAPPENS = (
     "I/O errors hit",

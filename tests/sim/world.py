@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from typing import Any
 
 import pysyncobj.syncobj as upstream
 from swarm_manager.raft.config import Member, RaftConfig
@@ -60,6 +61,8 @@ class SimMember:
     links: SimLinks = field(init=False)
     wake_at: float = 0.0
     frozen_until: float = 0.0
+    busy_until: float = 0.0  # with the entries that its last step applied
+    apply_s: float = 0.0  # what each entry takes
     restart_at: float = 0.0
     commit_seen: int = 0
     promised: tuple[int, str | None] = (0, None)  # the term and vote it made durable
@@ -87,6 +90,20 @@ class SimMember:
             body = json.dumps({"term": term, "vote": None}).encode()
             writer = Writer(self.open_disk().ring.current, "vote", random.Random(self.node_id).randbytes)
             self.durable_files.put("vote", writer.encrypt(zlib.crc32(body).to_bytes(4, "little") + body))
+
+
+class _TimedMachine:
+    """A member's state machine, with each entry taking the member's time."""
+
+    def __init__(self, member: SimMember) -> None:
+        self._member = member
+
+    def apply(self, index: int, term: int, payload: bytes) -> object:
+        self._member.clock.spent_s += self._member.apply_s
+        return self._member.machine.apply(index, term, payload)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._member.machine, name)
 
 
 class World:
@@ -142,7 +159,7 @@ class World:
         try:
             member.core = self.sabotage.core(
                 self._config(member),
-                member.machine,
+                _TimedMachine(member),
                 disk=member.open_disk(),
                 links=member.links,
                 clock=member.clock,
@@ -186,7 +203,7 @@ class World:
         )
 
     def _slept(self, member: SimMember, sleep_s: float) -> None:
-        member.wake_at = self.clock.now + sleep_s / member.clock.rate
+        member.wake_at = self.clock.now + member.clock.spent_s + sleep_s / member.clock.rate
 
     def _later(self, member: SimMember, job: Callable[[], None]) -> None:
         self.jobs.append((self.clock.now + self.rng.uniform(0, self.job_s), member.node_id, member.incarnation, job))
@@ -220,15 +237,15 @@ class World:
                 members[receiver].links.inbox.append((sender, frame))
         for member in list(members.values()):
             ready = member.core is not None and (member.links.inbox or member.wake_at <= clock.now)
-            if ready and member.frozen_until <= clock.now:
+            if ready and max(member.frozen_until, member.busy_until) <= clock.now:
                 self.step(member)
 
     def _next_event(self) -> float:
         now = self.clock.now
         soonest = now + IDLE_S
         for member in self.members.values():
-            if member.wake_at < soonest and member.core is not None and member.frozen_until <= now:
-                soonest = member.wake_at
+            if member.core is not None and member.frozen_until <= now:
+                soonest = min(soonest, member.busy_until if member.busy_until > now else member.wake_at)
         return min([soonest, *(job[0] for job in self.jobs)])
 
     def _restart_and_work(self) -> None:
@@ -250,6 +267,8 @@ class World:
         """What one poll and the tick after it do."""
         self.steps += 1
         self._guarded(member, lambda: self._deliver_and_tick(member))
+        member.busy_until = self.clock.now + member.clock.spent_s
+        member.clock.spent_s = 0.0
         if member.core is not None:
             self.oracle.watch(member)
             self._die_after_voting(member, member.core.journal.vote)

@@ -5,7 +5,7 @@ from concurrent.futures import Future
 
 import pytest
 from swarm_manager.raft.codec import Message, regular_command
-from swarm_manager.raft.config import Member, Membership
+from swarm_manager.raft.config import Member, Membership, RaftConfig
 from swarm_manager.raft.consensus.leadership_transfer import LeadershipTransfer
 from swarm_manager.raft.errors import LeadershipTransferFailed, NotLeader
 from swarm_manager.raft.storage.journal import Journal
@@ -13,7 +13,7 @@ from swarm_manager.raft.storage.journal import Journal
 from tests.sim.fake_disk import DurableFiles, FakeDisk
 from tests.sim.world import ADDRESS
 
-LAST_INDEX = 3
+LAST_INDEX = 300
 DEADLINE = 5.0
 
 
@@ -22,6 +22,9 @@ class FakeRaft:
 
     node_id = "m0"
     term = 7
+    is_leader = True
+    applying_s = 0.0
+    config = RaftConfig(node_id, ADDRESS, ADDRESS, "cluster", ())
 
     def __init__(self) -> None:
         self.time = 0.0
@@ -37,6 +40,9 @@ class FakeRaft:
 
     def match_index(self, peer: str) -> int:
         return self.indexes[peer]
+
+    def linked_at(self, peer: str) -> float:
+        return {"m1": -2.0, "m2": -1.0}[peer]
 
     def send(self, peer: str, *messages: Message) -> None:
         self.sent += [(peer, message) for message in messages]
@@ -79,6 +85,7 @@ def test_the_target_starts_an_election_only_once_it_has_the_whole_log(
 
 
 def test_without_a_target_the_most_up_to_date_voter_is_chosen(raft: FakeRaft, transfer: LeadershipTransfer) -> None:
+    raft.indexes["m1"] = 1
     submitted(transfer, None)
     assert [peer for peer, _ in raft.sent] == ["m2"]
 

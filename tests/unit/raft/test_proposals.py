@@ -5,6 +5,7 @@ from concurrent.futures import Future
 import pytest
 from swarm_manager.raft.codec import regular_command
 from swarm_manager.raft.consensus.applier import SLICE_S
+from swarm_manager.raft.consensus.proposals import BATCH_WINDOW_S
 from swarm_manager.raft.errors import NotLeader
 
 from tests.unit.raft.lab import leader, lone_members, run_until, world
@@ -27,6 +28,33 @@ def test_a_tick_appends_no_more_than_one_message_holds_and_the_rest_follows() ->
     run_until(lab, lambda: all(future.done() for future in futures))
     indexes = [future.result() for future in futures]
     assert indexes == sorted(indexes, key=lambda index: int(str(index)))
+
+
+def test_proposals_that_come_during_a_round_share_the_next_as_soon_as_it_ends() -> None:
+    member, _ = lone_members()
+    core, follower = member.core, member.peers[0]
+    for number in range(PROPOSALS):
+        core.proposals.submit(b"%02d" % number, None, core.now() + 5)
+        core.step()
+    member.hear("next_node_idx", seq=1, next_node_idx=core.journal.last_index + 1, reset=False, success=True)
+    core.step()
+    rounds = [len(message["entries"]) for peer, message in member.sent if peer == follower and message["entries"]]
+    assert rounds == [1, PROPOSALS - 1]
+
+
+def test_a_proposal_needs_no_wake_up_to_follow_a_round_that_takes_long() -> None:
+    lab = world()
+    first = leader(lab)
+    core = first.core
+    assert core is not None
+    core.proposals.submit(b"unanswered", None, core.now() + 5)
+    core.step()
+    core.proposals.submit(b"next", None, core.now() + 5)
+    assert core.proposals.is_batching
+    assert 0 < first.wake_at - lab.clock.now < 2 * BATCH_WINDOW_S
+    lab.clock.now = first.wake_at
+    core.step()
+    assert not core.proposals.queued
 
 
 def test_a_tick_applies_no_more_than_its_time_allows() -> None:

@@ -27,19 +27,34 @@ class Applier:
         self._journal = journal
         self._snapshots = snapshots
         self._machine = machine
+        self._behind_since: float | None = None
+        self.total_s = 0.0  # that all entries since the start have taken
+
+    @property
+    def applying_s(self) -> float:
+        """For how long every slice has left committed entries over; 0 if the last one left none."""
+        return 0.0 if self._behind_since is None else self._raft.now() - self._behind_since
 
     def apply_committed(self) -> bool:
         """Apply committed entries for a slice of time; True when any was applied."""
         raft = self._raft
         self._retract_unsynced_commit()
-        first, end = raft.applied_index, raft.now() + SLICE_S
+        first, began = raft.applied_index, raft.now()
+        end = began + SLICE_S
         while raft.applied_index < raft.commit_index and raft.now() < end:
             count = min(FETCH_ENTRIES, raft.commit_index - raft.applied_index)
             for entry in self._journal.entries_after(raft.applied_index, count):
                 self._apply(entry)
                 if raft.now() >= end:  # one large entry can take as long as hundreds of small ones
                     break
-        return raft.applied_index > first
+        if raft.applied_index >= raft.commit_index:
+            self._behind_since = None
+        elif self._behind_since is None:
+            self._behind_since = began
+        has_applied = raft.applied_index > first
+        if has_applied:
+            self.total_s += raft.now() - began
+        return has_applied
 
     def _retract_unsynced_commit(self) -> None:
         """PySyncObj has just counted this leader for its whole log: what is not on disk does not count."""

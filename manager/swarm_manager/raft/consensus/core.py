@@ -19,6 +19,7 @@ Links: so the simulation in tests/sim drives exactly this code.
 import logging
 import random
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 
 from swarm_manager.raft.codec import COMMAND_MEMBERSHIP, Entry, Message
 from swarm_manager.raft.config import RaftConfig
@@ -70,21 +71,25 @@ class RaftCore(RaftEngine):
         pause: Callable[[], object] = lambda: None,
         is_revoked: Callable[[str], bool] = no_node,
         is_demoted: Callable[[str], bool] = no_node,
+        applying: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         """Read the disk, load the newest snapshot, and listen.
 
         `sleep(seconds, batch_window)` waits for the links' sockets and handles them; within the first `batch_window`
         seconds it may let them wait for each other.  `background` runs jobs one at a time, and `pause` is called
-        between the parts of a long one.  CorruptData: the member refuses to start.
+        between the parts of a long one.  The entries of a tick are applied within one `applying()`.  CorruptData: the
+        member refuses to start.
         """
         self.config = config
         self.node_id = config.node_id
         self.now = clock
         self._disk = disk
         self._sleep = sleep
+        self._applying = applying
         self._listeners: list[Callable[[bool, int], None]] = []
         self._was_ready = (False, 0)
         self._was_leader = False
+        self._is_retired = False
         self._followed: object = None
         self._recover_at = 0.0
         self._links_due = 0.0
@@ -100,7 +105,7 @@ class RaftCore(RaftEngine):
             on_start=journal.sync,
             membership_at=journal.membership_at,
         )
-        self.pre_vote = PreVote(self, journal, rng)
+        self.pre_vote = PreVote(self, journal)
         self.applier = Applier(self, journal, self.snapshots, machine)
         self.message_filter = MessageFilter(self, journal, self.snapshots)
         self.snapshot_receiver = SnapshotReceiver(self, journal, self.snapshots, machine, background)
@@ -168,12 +173,15 @@ class RaftCore(RaftEngine):
         self._sleep(self._sleep_s(), self._batch_window_s())
 
     def _sleep_s(self) -> float:
-        proposals = self.proposals.queued and not self.is_transferring
+        is_batching = self.proposals.is_batching  # read once, and before the queue: meanwhile no proposal wakes us
+        proposals = not is_batching and self.proposals.queued and not self.is_transferring
         if self._poll_at_once or proposals or self.commit_index > self.applied_index:
             self._poll_at_once = False
             return 0.0
-        due = [self._links_due, self.proposals.next_deadline]
+        due = [self._links_due, self.proposals.next_deadline, self.leadership_transfer.next_deadline]
         due.append(self.heartbeat_due if self.is_leader else self.election_deadline)
+        if is_batching:
+            due.append(self.proposals.batches_until)
         if not self.journal.healthy:
             due.append(self._recover_at)
         if self._any_request_waits():
@@ -201,8 +209,21 @@ class RaftCore(RaftEngine):
 
     def apply_committed(self) -> None:
         self.pre_vote.after_elections()
-        if self.applier.apply_committed() and self.is_leader:
+        applying = self._applying if self.commit_index > self.applied_index else nullcontext
+        with applying():
+            has_applied = self.applier.apply_committed()
+        if has_applied and self.is_leader:
             self.send_heartbeat_within(COMMIT_NOTICE_S)
+
+    @property
+    def applying_s(self) -> float:
+        """For how long this member has been behind with applying committed entries; 0 if it is not."""
+        return self.applier.applying_s
+
+    @property
+    def total_apply_s(self) -> float:
+        """The time that this member has spent on applying entries since it started."""
+        return self.applier.total_s
 
     def entry_applied(self, entry: Entry, result: object) -> None:
         """This entry was applied: complete the request that waits for it."""
@@ -241,6 +262,8 @@ class RaftCore(RaftEngine):
                 self.pre_vote.on_request(peer, message)
             case "pre_vote_reply":
                 self.pre_vote.on_reply(peer, message)
+            case "timeout_now":
+                self.leadership_transfer.on_offer(peer, message)
             case "read_index":
                 self.read_index.on_request(peer, message)
             case "read_index_reply":
@@ -259,6 +282,11 @@ class RaftCore(RaftEngine):
     def peer_announced(self, peer: str, address: str) -> None:
         """This member has said that it is at this address."""
         self.membership_changes.address_announced(peer, address)
+        self.pre_vote.peer_greeted()
+
+    def linked_at(self, peer: str) -> float:
+        """When the link to this connected member came up (clock time)."""
+        return self.transport.linked_at[peer]
 
     def peer_lost(self, peer: str) -> None:
         """The link to this member went down."""
@@ -285,9 +313,13 @@ class RaftCore(RaftEngine):
         for peer in self.transport.connected & membership.members.keys():
             self.resume(peer)
 
+    def retire(self) -> None:
+        """Start no more elections, because this member is about to stop.  From any thread."""
+        self._is_retired = True
+
     def may_campaign(self) -> bool:
         """Whether this member may try to lead."""
-        is_out = self.transport.removed or self.transport.superseded
+        is_out = self._is_retired or self.transport.removed or self.transport.superseded
         return self.journal.healthy and not is_out and self.journal.membership.is_voter(self.node_id)
 
     def responding(self) -> frozenset[str]:

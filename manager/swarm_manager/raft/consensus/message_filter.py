@@ -33,6 +33,7 @@ from swarm_manager.raft.storage.snapshot_file import Snapshot
 _log = logging.getLogger(__name__)
 _CHUNK_HEAD = struct.Struct("<QQ")
 CHUNKS_A_TICK = 8  # of a snapshot to one member: upstream would continue for a whole heartbeat
+RESEND_S = 0.003
 HEARTBEATS_AN_ACK = 2  # an idle leader wakes up for each; these take less time than it waits for a silent follower
 
 
@@ -177,6 +178,8 @@ class MessageFilter:
                 message = {**message, "reset": False, "success": False}
             else:
                 self._reset_at[peer] = self._sent + 1
+                if not raft.is_ready:  # no proposal makes a new leader send, and its first commit may need this member
+                    raft.send_heartbeat_within(RESEND_S)
         raft.deliver(peer, message)
         after = raft.next_index(peer)
         if message["success"] and after is not None and after < before:

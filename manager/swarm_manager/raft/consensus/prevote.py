@@ -9,13 +9,15 @@ Theory of operation
     When the link to the leader closes, the leader's process is most likely dead.  The deadline then moves close,
     instead of a whole timeout away.  If the leader is alive after all, the others still hear it and refuse.
 
+    All members notice that together, and a split vote would cost a whole timeout.  So they take turns by id, and a
+    member that promises its vote does not ask for a while.  If it has asked already, the more recent log goes on, or
+    else the lesser id.  A member that refuses only because its own log is more recent asks at once.
+
     A manager that was busy, or waited for its disk, has not read what the leader sent meanwhile.  So a deadline
     counts as passed only if the network was polled after it, and a request is answered only when everything that
     arrived with it has been read.  Otherwise two followers that a slow disk stops at the same moment would depose a
     leader that both could hear.
 """
-
-import random
 
 from swarm_manager.raft.codec import Message
 from swarm_manager.raft.consensus.context import RaftContext
@@ -23,21 +25,21 @@ from swarm_manager.raft.storage.journal import Journal
 
 _NEVER = float("-inf")
 _HIDDEN = float("inf")
+_TURN_S = 0.01  # between the members' requests after the link to the leader has closed
 
 
 class PreVote:
     """Holds PySyncObj's elections back until a majority would vote for this member."""
 
-    def __init__(self, raft: RaftContext, journal: Journal, rng: random.Random) -> None:
+    def __init__(self, raft: RaftContext, journal: Journal) -> None:
         self._raft = raft
         self._journal = journal
-        self._rng = rng
         self._election_min_s = raft.config.election_min_s
         self._heard_at = _NEVER
         self._polled_at = _NEVER  # when reading what the others had sent last began
         self._round = 0
         self._asked_term = 0
-        self._granted: set[str] = set()
+        self._granted: set[str] = set()  # empty while this member does not ask
         self._won = False
         self._hidden: float | None = None  # PySyncObj's deadline, while it must not see it
         self._requests: list[tuple[str, Message]] = []
@@ -50,13 +52,22 @@ class PreVote:
     def leader_heard(self) -> None:
         """A leader of at least our term sent something."""
         self._heard_at = self._raft.now()
-        self._won = False
+        self._end_round()
 
     def leader_lost(self) -> None:
         """The link to the leader went down."""
-        raft = self._raft
         self._heard_at = _NEVER
-        soon = raft.now() + self._rng.uniform(0.0, self._election_min_s / 5)
+        self._ask_soon()
+
+    def peer_greeted(self) -> None:
+        """A member may have a new link, and so have missed our request."""
+        if self._granted and self._raft.term == self._asked_term:
+            self._ask_soon()
+
+    def _ask_soon(self) -> None:
+        raft = self._raft
+        ahead = sum(voter < raft.node_id for voter in self._journal.membership.voters if voter != raft.leader_id)
+        soon = raft.now() + (ahead + 1) * _TURN_S
         raft.schedule_election(min(raft.election_deadline, soon))
 
     def leader_is_known(self) -> bool:
@@ -133,9 +144,14 @@ class PreVote:
         if raft.is_leader or raft.term != self._asked_term:
             return
         if self._journal.membership.is_quorum(self._granted):
+            self._end_round()
             self._won = True
-            self._round += 1
             raft.schedule_election(0.0)
+
+    def _end_round(self) -> None:
+        self._round += 1
+        self._granted.clear()
+        self._won = False
 
     # ---------------------------------------------------------------------------------------- as voter
 
@@ -154,13 +170,28 @@ class PreVote:
         if not self._journal.healthy:
             return
         _, last_index, last_term = self._journal.entries[-1]
-        granted = (
-            message["term"] > raft.term
-            and (message["last_log_term"], message["last_log_index"]) >= (last_term, last_index)
-            and not self._leader_is_alive()
-        )
+        ours = (last_term, last_index)
+        theirs = (message["last_log_term"], message["last_log_index"])
+        is_open = message["term"] > raft.term and not self._leader_is_alive()
+        granted = is_open and theirs >= ours
         raft.send(peer, {"type": "pre_vote_reply", "term": raft.term, "round": message["round"], "granted": granted})
+        if granted:
+            self._give_way(has_precedence=theirs == ours and raft.node_id < peer)
+        elif is_open:
+            self._ask_soon()
+
+    def _give_way(self, *, has_precedence: bool) -> None:
+        """Leave a candidate the time for its election."""
+        raft = self._raft
+        if raft.is_transfer_target:
+            return
+        if not has_precedence:
+            self._end_round()
+        if not self._won:
+            raft.schedule_election(max(raft.election_deadline, raft.now() + raft.config.heartbeat_s))
 
     def _leader_is_alive(self) -> bool:
         raft = self._raft
+        if raft.leader_id is None:  # the one that was heard led an earlier term
+            return False
         return raft.is_leader or raft.now() - self._heard_at < self._election_min_s

@@ -4,7 +4,8 @@ Theory of operation
     Callers queue; the Raft thread drains the queue once a tick, and stops when one message is full.
     Leadership, term and the disk are checked in the same call that appends, so "not the leader" always means "not
     appended".  Each proposal is one log entry, so its index is its own; those of one tick share one message to each
-    follower and one fdatasync.
+    follower and one fdatasync.  Such a round costs every member several times as much as an entry.  So while one is
+    under way, new proposals wait for the next.  A lone writer never waits.
 
     Once appended, a proposal ends in one of three ways: its entry is applied (the result), another entry is applied
     at its index (NotLeader: it is gone for good), or this member stops leading or the deadline passes first
@@ -31,6 +32,8 @@ from swarm_manager.raft.errors import (
 from swarm_manager.raft.futures import fail, resolve
 from swarm_manager.raft.storage.journal import Journal
 
+BATCH_WINDOW_S = 0.005  # at most: with distant members or slow disks, several rounds are under way at a time
+
 
 @dataclass(slots=True)
 class _Proposal:
@@ -41,7 +44,7 @@ class _Proposal:
 
 
 class Proposals:
-    """`submit` from any thread; everything else on the Raft thread."""
+    """`submit` and `is_batching` from any thread; everything else on the Raft thread."""
 
     def __init__(self, raft: RaftContext, journal: Journal) -> None:
         self._raft = raft
@@ -52,11 +55,17 @@ class Proposals:
         self._numbers = itertools.count()
         self._deadlines: list[tuple[float, int, Future[object]]] = []  # a heap; the number decides between equals
         self._pending: dict[int, tuple[int, _Proposal]] = {}  # index: (term, proposal)
+        self.batches_until = 0.0  # clock time
 
     @property
     def queued(self) -> bool:
         """Whether anything waits to be appended."""
         return bool(self._queue)
+
+    @property
+    def is_batching(self) -> bool:
+        """Whether new proposals wait for the round under way.  The Raft thread then needs no wake-up for them."""
+        return bool(self._pending) and self._raft.now() < self.batches_until
 
     @property
     def next_deadline(self) -> float:
@@ -89,7 +98,7 @@ class Proposals:
     def drain(self) -> None:
         """Append what is queued if this member leads, otherwise refuse it."""
         raft, journal = self._raft, self._journal
-        if raft.is_transferring:
+        if not self._queue or raft.is_transferring or self.is_batching:
             return
         last, end_bytes = journal.last_index, journal.bytes_added + raft.config.append_batch_bytes
         for _ in range(len(self._queue)):
@@ -98,6 +107,8 @@ class Proposals:
                 break
         if journal.last_index > last:
             raft.replicate()
+            is_full = journal.bytes_added >= end_bytes
+            self.batches_until = 0.0 if is_full else raft.now() + BATCH_WINDOW_S
 
     def _append(self, proposal: _Proposal) -> None:
         with self._lock:

@@ -45,6 +45,7 @@ class _Question:
 
     reads: list[_Read]
     sent_at: float = -math.inf
+    sent_to: str | None = None
     index: int | None = None  # the leader's answer
 
 
@@ -139,10 +140,13 @@ class ReadIndex:
                 resolve(read.future, question.index)
             return
         question.reads = _unexpired(question.reads, raft.now(), "no leading manager answered in time")
+        leader = None if raft.is_leader and not raft.is_ready else raft.leader_id
+        is_due = leader != question.sent_to or raft.now() - question.sent_at > RESEND_S
         if not question.reads:
             del self._questions[number]
-        elif question.index is None and raft.now() - question.sent_at > RESEND_S:
+        elif question.index is None and is_due:
             question.sent_at = raft.now()
+            question.sent_to = leader
             if raft.is_leader:
                 self._answer(partial(self._note_answer, number))
             elif raft.leader_id:

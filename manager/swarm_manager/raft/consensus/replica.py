@@ -33,9 +33,9 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from swarm_manager.raft.codec import Entry
 from swarm_manager.raft.config import Member, Membership, RaftConfig, check_member
@@ -58,8 +58,7 @@ _STOP_TIMEOUT_S = 10.0
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class RaftStatus:
+class RaftStatus(NamedTuple):
     """How this member sees the cluster as of its last tick; durations may be STATUS_AGE_S old."""
 
     node_id: str
@@ -98,12 +97,14 @@ class Replica:
         on_broken: Callable[[BaseException], None] | None = None,
         is_revoked: Callable[[str], bool] = no_node,
         is_demoted: Callable[[str], bool] = no_node,
+        applying: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         """Take over `disk`, read the data on it, and listen.
 
         CorruptData, KeysUnusable, InvalidConfig or OSError: it cannot start, and the disk is closed.  The Raft thread
         calls `is_revoked` (whether a node's certificates are no longer valid) and `is_demoted` (whether a node is no
-        longer meant to be a manager; it may take long).
+        longer meant to be a manager; it may take long).  It applies the entries of a tick, and completes their
+        futures, within one `applying()`.
         """
         if identity.node_id != config.node_id or identity.cluster_id != config.cluster_id:
             raise InvalidConfig("the certificate is not that of this node and cluster")
@@ -129,6 +130,7 @@ class Replica:
                 pause=partial(self._stopping.wait, SNAPSHOT_YIELD_S),
                 is_revoked=is_revoked,
                 is_demoted=is_demoted,
+                applying=applying,
             )
         except BaseException:
             disk.close()
@@ -136,7 +138,7 @@ class Replica:
             raise
         self._status_key: tuple[object, ...] = ()
         self._status_until = 0.0
-        self._note_status()
+        self._status = self._read_status()
         self._thread = threading.Thread(target=self._run, name="raft", daemon=True)
         self._writer = threading.Thread(target=self._run_jobs, name="raft-snapshots", daemon=True)
 
@@ -156,6 +158,10 @@ class Replica:
         sys.setswitchinterval(SWITCH_INTERVAL_S)
         self._writer.start()
         self._thread.start()
+
+    def retire(self) -> None:
+        """Seek and accept the leadership no more, before `stop`.  The member still votes, and a leader still leads."""
+        self._core.retire()
 
     def stop(self) -> None:
         """Stop taking part; pending requests fail with NotLeader or OutcomeUnknown.  Idempotent."""
@@ -212,7 +218,9 @@ class Replica:
         With `term`, only while that is still our term.  Fails with a NotCommitted (definite: NotLeader,
         JournalUnavailable, Overloaded, ProposalTooLarge) or with OutcomeUnknown, within the timeout.
         """
-        return self._submitted(self._core.proposals.submit(payload, term, time.monotonic() + timeout_s))
+        proposals = self._core.proposals
+        future = proposals.submit(payload, term, time.monotonic() + timeout_s)
+        return self._submitted(future, wakes=not proposals.is_batching)
 
     def read_index(self, timeout_s: float) -> Future[int]:
         """When it resolves, the machine here has applied every write acknowledged before this call.
@@ -248,16 +256,17 @@ class Replica:
         return self._submitted(self._core.membership_changes.submit_remove(node_id, deadline, force=force))
 
     def transfer_leadership(self, node_id: str | None = None, *, timeout_s: float = 5.0) -> Future[None]:
-        """Transfer the leadership to this voter (None: the most up to date); resolves when this one has stepped down.
+        """Transfer the leadership to this voter (None: any that can lead); resolves when this one has stepped down.
 
         LeadershipTransferFailed when no other member took over in time; this one continues to lead.
         """
         return self._submitted(self._core.leadership_transfer.submit(node_id, time.monotonic() + timeout_s))
 
-    def _submitted(self, future: "Future[T]") -> "Future[T]":
+    def _submitted(self, future: "Future[T]", *, wakes: bool = True) -> "Future[T]":
         if self._stopping.is_set() and not future.done():
             future.set_exception(NotLeader("this manager is stopping"))
-        self._wake()
+        if wakes:
+            self._wake()
         return future
 
     # ----------------------------------------------------------------------------------------- status
@@ -271,17 +280,25 @@ class Replica:
         self._core.on_leadership(callback)
 
     def _note_status(self) -> None:
-        """Build the status again only when more than a duration changed: it is a quarter of an idle member's work."""
+        """Build the whole status only when more than a duration or an index changed: it is a quarter of a tick."""
         core, now = self._core, self._core.now()
         key = (
-            *(core.term, core.leader_id, core.is_ready, core.is_leader, core.commit_index, core.applied_index),
-            *(core.journal.last_index, core.journal.membership, core.journal.healthy, core.transport.connected),
+            *(core.term, core.leader_id, core.is_ready, core.is_leader),
+            *(core.journal.membership, core.journal.healthy, core.transport.connected),
             *(core.snapshots.last_index, core.snapshots.last_error, core.transport.removed, core.transport.superseded),
             self._job_problem,
         )
+        status, indexes = self._status, (core.commit_index, core.applied_index, core.journal.last_index)
         if key != self._status_key or now >= self._status_until:
             self._status_key, self._status_until = key, now + STATUS_AGE_S
             self._status = self._read_status()
+        elif indexes != (status.commit_index, status.applied_index, status.last_index):
+            self._status = status._replace(
+                commit_index=core.commit_index,
+                applied_index=core.applied_index,
+                last_index=core.journal.last_index,
+                match_index={peer: core.match_index(peer) for peer in status.match_index},
+            )
 
     def _read_status(self) -> RaftStatus:
         core = self._core

@@ -71,6 +71,7 @@ class RaftTransport(Transport):  # type: ignore[misc] # pysyncobj has no types
         self.superseded = False
         self._was_member = False
         self._opened_at = 0.0
+        self.linked_at: dict[str, float] = {}  # when the link to each of the members came up
         self._lost_at: dict[str, float] = {}
 
     def open(self) -> None:
@@ -145,6 +146,7 @@ class RaftTransport(Transport):  # type: ignore[misc] # pysyncobj has no types
     def link_down(self, peer: str) -> None:
         if peer in self._members:
             self._members.discard(peer)
+            del self.linked_at[peer]
             self._congested.discard(peer)
             self._lost_at[peer] = self._raft.now()
             self._onNodeDisconnected(PeerNode(peer))
@@ -190,6 +192,7 @@ class RaftTransport(Transport):  # type: ignore[misc] # pysyncobj has no types
         self._raft.peer_announced(peer, message["address"])
         if peer not in self._members:
             self._members.add(peer)
+            self.linked_at[peer] = self._raft.now()
             self._onNodeConnected(PeerNode(peer))
             self._raft.wake_soon()
 

@@ -15,7 +15,7 @@ _LENGTH = struct.Struct(">I")
 ANY_MEMBER = ""  # as `dialled`: a member is expected there, we do not know which
 NOT_ADMITTED = "the peer's certificate is not admitted"
 MAX_FRAME_BYTES = 24 << 20
-_READ_BYTES = 256 << 10
+_READ_BYTES = 16 << 10  # the largest TLS record; each read allocates this much
 _MAX_READ_BYTES = 1 << 20  # in one poll; the rest stays in the socket, and the next poll reports it
 # For reading, and for writing: the next poll does the rest.  Each record of 16 kB is a system call, after which this
 # thread waits for threads that compute.

@@ -299,7 +299,9 @@ class TlsLinks:
             self._peers[link.peer].since = now
             if now - link.began_at > STABLE_S:  # it was a working link, not a refusal: dial again at once
                 self._peers[link.peer].retry_s = RETRY_S
-                self._peers[link.peer].dial_at = self._tick_at = now
+                self._tick_at = now
+                for peer in self._peers.values():  # an election may need one that has just come back
+                    peer.dial_at = now
         self._handler.link_down(link.peer)
 
     def _by_greater(self, link: TlsLink, peer: str) -> bool:
