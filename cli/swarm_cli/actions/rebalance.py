@@ -60,7 +60,8 @@ def _wait_until_rebalanced(client: "Client", service_ids: Sequence[str], wait: W
         last_seen.update(requested)
         return [_name_with_obstacle(one) for one in requested.values()]
 
-    _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
+    with client.connection.waiting():
+        _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
     held_up = [service_id for service_id, one in last_seen.items() if one.progress.rebalance_waits_for]
     if held_up and (moves := client.rebalancing.start(held_up, dry_run=True).moves):
         names = sorted({_name_with_obstacle(last_seen[move.service_id]) for move in moves})

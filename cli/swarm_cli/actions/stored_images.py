@@ -10,9 +10,11 @@ _POLL_INTERVAL_S = 0.5
 
 def wait_for_images(targets: tuple[str, ...] = ()) -> None:
     """Wait for the images that are on their way to these targets, or to any, and warn of those that failed."""
-    is_announced = False
+    client, is_announced = current().client, False
     while True:
-        images = [image for image in current().client.backups.list().images if not targets or image.target in targets]
+        with client.connection.waiting():
+            listed = client.backups.list()
+        images = [image for image in listed.images if not targets or image.target in targets]
         if not any(image.is_under_way for image in images):
             break
         if not is_announced:

@@ -137,8 +137,10 @@ def sync(names: tuple[str, ...]) -> None:
 
 
 def _wait_for_state(target: BackupTarget) -> str:
+    client = current().client
     while True:
-        state = current().client.backup_targets.list([target.id])[0].state
+        with client.connection.waiting():
+            state = client.backup_targets.list([target.id])[0].state
         if state.index >= target.state.wanted_index:
             return state.snapshot_id
         if state.error:
@@ -177,8 +179,10 @@ def _wait_for_checks(target: BackupTarget) -> list[str]:
     """Return the errors of the check that the target waits for."""
     client, wanted = current().client, target.wanted_check
     while True:
-        checks = [("The cluster's state", client.backup_targets.list([target.id])[0].check)]
-        for series in (status.series for status in client.backups.list().backups):
+        with client.connection.waiting():
+            checks = [("The cluster's state", client.backup_targets.list([target.id])[0].check)]
+            statuses = client.backups.list().backups
+        for series in (status.series for status in statuses):
             is_there = any(record.target_id == target.id for record in (*series.records, *series.lost))
             if is_there and series.since_s <= wanted.asked_s:
                 checks.append((name_of(series), series.check))

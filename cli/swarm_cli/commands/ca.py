@@ -79,7 +79,8 @@ def _follow(session: Session, wait: Wait) -> GetCaRotationResponse:
     deadline = time.monotonic() + (wait.timeout_s or float("inf"))
     last = ""
     while True:
-        found = session.client.ca_rotation()
+        with session.client.connection.waiting():
+            found = session.client.ca_rotation()
         is_over = found.step == GetCaRotationResponse.STEP_NONE
         if is_over and not found.waiting:
             return found

@@ -20,7 +20,7 @@ Theory of operation
 
 import contextlib
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from typing import Any, TypeVar, cast
 
 import grpc
@@ -58,6 +58,7 @@ from swarm_api.releases import FIRST_VERSION, RELEASE, Release, cluster_version
 from swarm_api.security.trust_digest import TRUSTED_CA
 
 CALL_BUDGET_S = 4.0  # "no manager answers" must appear within five seconds, including the start of Python
+WAIT_BUDGET_S = 30.0  # of each call of a wait: the work goes on through a failover or a restart, so the wait does too
 _ATTEMPT_TIMEOUT_S = 2.0  # a frozen manager must leave time for the others
 _REFUSED_TIMEOUT_S = 2.0  # when nothing listens, wait this long for a manager that restarts
 _PROBE_TIMEOUT_S = 0.5
@@ -133,6 +134,7 @@ class ManagerConnection:
         self._budget_s = budget_s
         self.first_budget_s = budget_s  # of the first call that names none: a program may have little time left
         self.overtime_s = 0.0  # for slow managers, in the calls that name no budget
+        self._least_budget_s = 0.0  # of those calls, too
         self._was_answered = False
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
@@ -183,6 +185,16 @@ class ManagerConnection:
         """`call` for services other than Control: `lambda channel: CaStub(channel).IssueUserCertificate`."""
         return self._call(lambda index: method(self.channel(index)), request, budget_s, attempt_s)
 
+    @contextlib.contextmanager
+    def waiting(self) -> Iterator[None]:
+        """Give the budget of a wait to the calls that name none."""
+        before_s = self._least_budget_s
+        self._least_budget_s = WAIT_BUDGET_S
+        try:
+            yield
+        finally:
+            self._least_budget_s = before_s
+
     def cluster_version(self) -> Release:
         """The release whose formats and features the cluster uses."""
         try:
@@ -226,6 +238,7 @@ class ManagerConnection:
         is_write = "request_id" in request.DESCRIPTOR.fields_by_name
         if budget_s is None:
             budget_s, self.first_budget_s = self.first_budget_s, self._budget_s
+            budget_s = max(budget_s, self._least_budget_s)
             overtime_s = max(overtime_s, self.overtime_s)
         attempts = _Attempts(self.endpoints, budget_s, overtime_s, is_write=is_write, was_answered=self._was_answered)
         while True:
@@ -416,7 +429,10 @@ class _Attempts:
         self._unexplained.clear()
         now = time.monotonic()
         refused = all(found.outcome is ProbeOutcome.REFUSED for found in self._probes.values())
-        give_up_at = min(self.deadline, self._started + _REFUSED_TIMEOUT_S) if refused else self.deadline
+        is_patient = self._was_answered and self._budget_s >= WAIT_BUDGET_S  # the address is right, so they may be back
+        give_up_at = self.deadline
+        if refused and not is_patient:
+            give_up_at = min(give_up_at, self._started + _REFUSED_TIMEOUT_S)
         if now >= give_up_at or len(self.excluded) == len(self._endpoints):
             raise self._conclusion()
         time.sleep(min(self._backoff_s, max(self.deadline - now, 0)))

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 
-from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
 from swarm_api.client.compat.drain import drain_verdict
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import (
@@ -46,7 +46,8 @@ class NodeChanges:
             return drain_verdict(self._connection, name, max_wait_s if seen_reason else 0.0)
         request = WaitDrainedRequest(id=name, seen_reason=seen_reason)
         request.max_wait.FromTimedelta(timedelta(seconds=max_wait_s))
-        return self._connection.call(lambda stub: stub.WaitDrained, request)
+        budget_s = WAIT_BUDGET_S if max_wait_s else None
+        return self._connection.call(lambda stub: stub.WaitDrained, request, budget_s)
 
     def wait_drained(
         self, name: str, timeout_s: float | None = None, on_progress: Callable[[str], object] | None = None

@@ -1,23 +1,26 @@
 """ProbeOutcome a manager that answers, and saying why none does."""
 
+import itertools
 import socket
 import time
 from collections.abc import Callable
 from datetime import timedelta
+from typing import Any
 
 import grpc
 import pytest
 from swarm_api.client import errors
 from swarm_api.client.access import Credentials, Endpoint
-from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
 from swarm_api.control_pb2 import CreateNetworkRequest, GetRequest, ListRequest
+from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.ids import new_id
 from swarm_api.security.identity import utc_now
 from swarm_manager.rpc.status import StatusError
 
 from tests.ports import free_port
 from tests.unit.api.conftest import Authority, Start
-from tests.unit.served_cluster import ServedCluster
+from tests.unit.served_cluster import ServedCluster, Server
 
 pytestmark = pytest.mark.long
 
@@ -132,6 +135,27 @@ def test_no_one_listens(endpoints: Endpoints) -> None:
     connection = ManagerConnection(endpoints(address), budget_s=0.3)
     with pytest.raises(errors.NoManagerError, match=f"No manager can be reached: {address} refuses the connection"):
         list_nodes(connection)
+
+
+def test_a_wait_outlasts_a_restart_of_all_managers(
+    start: Start, endpoints: Endpoints, authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarm_api.client.channel._REFUSED_TIMEOUT_S", 0.0)
+    manager = start()
+    connection = ManagerConnection(endpoints(manager.address))
+    list_nodes(connection)
+    manager.server.stop()
+    attempts = itertools.count()
+    restarted: list[Server] = []
+
+    def list_when_back(stub: ControlStub) -> Any:
+        if next(attempts) == 3:
+            restarted.append(Server(manager.cluster, manager.address, authority.server_credentials()))
+        return stub.ListNodes
+
+    assert connection.call(list_when_back, ListRequest(), WAIT_BUDGET_S).nodes
+    connection.close()
+    restarted[0].stop()
 
 
 def test_a_manager_of_another_cluster_ends_the_call_at_once(start: Start, endpoints: Endpoints) -> None:
