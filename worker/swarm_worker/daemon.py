@@ -108,6 +108,7 @@ async def _serve(settings: Config) -> None:
     from swarm_worker.doctor.catalogue import refuse_unfit
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
+    from swarm_worker.node.log_files import keep_rotating
     from swarm_worker.node.systemd import Notifier, is_shutting_down
 
     notifier = Notifier()
@@ -122,10 +123,12 @@ async def _serve(settings: Config) -> None:
     log.info("ready", socket=str(settings.node_socket), state_dir=str(settings.state_dir))
     notifying = loop.create_task(notifier.run())
     following = loop.create_task(node.follow_address())
+    rotating = loop.create_task(keep_rotating(settings.log_dir))
     await asyncio.to_thread(_import_engine)
     gc.enable()
     await stopping.wait()
     following.cancel()
+    rotating.cancel()
     # systemd is busiest during a shutdown, and a doubt must not stop containers.
     with_machine = await asyncio.to_thread(is_shutting_down, if_unanswered=False, timeout_s=15)
     log.info("stopping with the machine" if with_machine else "stopping; containers keep running")

@@ -86,6 +86,24 @@ def test_a_change_does_not_wait_for_the_engine_and_its_late_answer_binds_the_por
     alone(work)
 
 
+def test_the_port_of_another_bridge_is_read_again_only_in_a_full_check(pid: int) -> None:
+    def work() -> None:
+        def is_foreign_after_update(*, full: bool) -> bool:
+            node.guard.update(PLAN, full=full)
+            return "veth1" in run(["nft", "list", "set", "bridge", TABLE, "foreign"])
+
+        node = Node(pid)
+        node.connect("veth1")
+        run(["ip", "link", "add", "other", "type", "bridge"])
+        run(["ip", "link", "set", "veth1", "master", "other"])
+        assert is_foreign_after_update(full=False)
+        run(["ip", "link", "set", "veth1", "nomaster"])
+        assert is_foreign_after_update(full=False)
+        assert not is_foreign_after_update(full=True)
+
+    alone(work)
+
+
 def test_a_late_answer_does_not_give_its_address_to_a_newer_port(pid: int) -> None:
     def work() -> None:
         node = Node(pid)

@@ -165,6 +165,12 @@ async def test_a_received_image_can_be_pulled_again_and_again(
     assert [list(image.names) for image in images.store.all()] == [[name]]
 
 
+def test_an_image_does_not_pass_for_one_of_the_classic_store(host: Host, store: ImageStore) -> None:
+    load([host], ["busybox:local"])
+    image = store.get("busybox:local")
+    assert store.id_of(image) != image.engine_id
+
+
 def test_the_disk_of_containerd_is_watched(host: Host, api: DockerApi, store: ImageStore) -> None:
     root = host.engine.containerd_root
     store.incoming.mkdir()

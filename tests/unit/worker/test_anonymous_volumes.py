@@ -1,6 +1,8 @@
 """Which anonymous volumes of a container have data."""
 
 import os
+import queue
+import threading
 from pathlib import Path
 
 import pytest
@@ -33,6 +35,21 @@ def test_folders_pipes_and_the_files_of_the_image_are_no_data(folder: Path) -> N
     (folder / "default.conf").touch()
     os.utime(folder / "default.conf", (0, 0))
     assert split_by_data(inspected(folder)) == (set(), {NAME})
+
+
+def test_a_watch_without_work_wakes_for_a_container_and_for_its_end(folder: Path) -> None:
+    events: queue.Queue[VolumesWritten] = queue.Queue()
+    watch = AnonymousVolumeWatch(events.put)
+    thread = threading.Thread(target=watch.run, daemon=True)
+    thread.start()
+    with pytest.raises(queue.Empty):
+        events.get(timeout=0.4)
+    watch.add(Container("c", "t", Phase.RUNNING), inspected(folder))
+    (folder / "row").touch()
+    assert events.get(timeout=30).task_id == "t"
+    watch.close()
+    thread.join(30)
+    assert not thread.is_alive()
 
 
 def test_a_last_write_is_reported_and_counts_for_good(folder: Path) -> None:

@@ -116,6 +116,18 @@ def test_the_steps_of_a_transfer_share_one_answer_on_the_engines_storage() -> No
     assert api.asked == 2
 
 
+def test_a_look_up_in_the_classic_store_asks_the_engine_only_for_the_image(tmp_path: Path) -> None:
+    class Api:
+        def call(self, _timeout_s: int) -> AbstractContextManager["Api"]:
+            return nullcontext(self)
+
+        def inspect_image(self, _name: str) -> dict[str, object]:
+            return {"Id": WEB.id, "RootFS": {}, "Size": 1, "GraphDriver": {"Data": {"UpperDir": "/layer"}}}
+
+    store = ImageStore(DockerImages(cast("DockerApi", Api())), tmp_path)
+    assert store.id_of(store.get("web")) == WEB.id
+
+
 async def test_a_node_that_trusts_only_managers_takes_no_spare_of_an_unpinned_name(tmp_path: Path) -> None:
     service = ImageService(ImageStore(MemoryEngine(), tmp_path), Mock(), AsyncMock(), trusts_workers=False)
     with pytest.raises(RefusedError, match="image_names_from"):

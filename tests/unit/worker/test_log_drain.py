@@ -327,7 +327,8 @@ async def test_the_worker_runs_the_process_while_it_is_assigned_a_drain(site, tm
         paths.worker_dir.mkdir()
         assignments = AssignmentSet()
         drain = {"receiver": {"url": str(receiver.make_url("/push")), "token": "hunter2"}, "since_ns": BEGIN_NS}
-        assignments.apply(SessionMessage(full=True, set=[{"key": LOG_DRAIN_KEY, "log_drain": {"drain": drain}}]))
+        assigned = SessionMessage(full=True, set=[{"key": LOG_DRAIN_KEY, "log_drain": {"drain": drain}}])
+        assignments.apply(assigned)
         assert "hunter2" not in str(assignments.saved())
         service = LogDrainService(paths, "n1", assignments, lambda: asyncio.sleep(0))
         async with asyncio.TaskGroup() as group:
@@ -335,6 +336,9 @@ async def test_the_worker_runs_the_process_while_it_is_assigned_a_drain(site, tm
             await until("sending")
             assignments.apply(SessionMessage(full=True))
             await until("unknown")
+            assignments.apply(assigned)
+            service.notice_assignments()
+            await until("sending")
             running.cancel()
     assert [stream["stream"] for stream in site.streams] == [{"service": "web", "slot": "2", "stream": "stdout"}]
     assert site.headers["Authorization"] == "Bearer hunter2"

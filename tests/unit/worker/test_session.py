@@ -8,14 +8,15 @@ from pathlib import Path
 
 import grpc
 import pytest
+from google.protobuf.duration_pb2 import Duration
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, NetworkAssignment, SessionMessage
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.manager_link.channels import ChannelPool, reason_of
 from swarm_worker.manager_link.contact import since_boot_s
 from swarm_worker.manager_link.heartbeats import MAX_TIMEOUTS
-from swarm_worker.manager_link.session import Session
+from swarm_worker.manager_link.session import BATCH_WINDOW_S, Session
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 
@@ -110,6 +111,18 @@ async def test_a_task_that_stops_on_a_disconnect_ends_after_a_long_silence(tmp_p
         await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_FAILED)
         assert "signal c-t1 SIGTERM" in worker.engine.calls
         assert leader.reports[-1].status.disconnected
+
+
+async def test_the_steps_of_a_start_wait_for_its_outcome_if_the_leader_asks(tmp_path: Path) -> None:
+    leader = FakeLeader()
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        leader.messages.put_nowait(SessionMessage(sequence=2, report_delay=Duration(seconds=3600)))
+        await leader.until(lambda: leader.heartbeats > 2)
+        worker.agent.reports.add("t1", TaskStatus(state=TaskState.TASK_STATE_STARTING))
+        await worker.session.flush(10 * BATCH_WINDOW_S)
+        worker.agent.reports.add("t1", TaskStatus(state=TaskState.TASK_STATE_FAILED))
+        await worker.session.flush(60)
+        assert [report.status.state for report in leader.reports] == [TaskState.TASK_STATE_FAILED]
 
 
 async def test_a_follower_names_the_leader(tmp_path: Path) -> None:

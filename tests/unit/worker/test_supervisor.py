@@ -91,18 +91,6 @@ async def test_one_that_ignores_sigterm_is_killed(tmp_path: Path, monkeypatch: p
         await until(lambda: Process.of(pid) is None)
 
 
-async def test_a_long_log_is_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervisor, "LOG_LIMIT_BYTES", 10)
-    (tmp_path / "log").mkdir()
-    (tmp_path / "log" / "manager.log").write_text("a line of before\n")
-    async with supervised(tmp_path) as kept:
-        await until(lambda: (tmp_path / "log" / "manager.log.1").exists())
-        assert (tmp_path / "log" / "manager.log.1").read_text().startswith("a line of before")
-        await until(lambda: (tmp_path / "log" / "manager.log").read_text() in ("", "serving\n"))
-        await until(lambda: pid_of(tmp_path) > 0)
-        await kept.stop()
-
-
 async def test_a_manager_of_another_version_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with supervised(tmp_path, leave=True) as kept:
         await until(lambda: kept.last_words() == "serving")

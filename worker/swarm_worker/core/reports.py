@@ -7,6 +7,9 @@ from collections.abc import Iterable
 
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import TaskStatus
+from swarm_api.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_PREPARING, TASK_STATE_STARTING
+
+_PASSING_STATES = frozenset({TASK_STATE_ACCEPTED, TASK_STATE_PREPARING, TASK_STATE_STARTING})
 
 
 class PendingReports:
@@ -21,6 +24,10 @@ class PendingReports:
     def add(self, task_id: str, status: TaskStatus) -> None:
         """Add a report; it replaces an earlier one of the same task."""
         self._pending[task_id] = TaskReport(task_id=task_id, status=status)
+
+    def are_passing(self) -> bool:
+        """Say whether there are reports, and all are of states that tasks leave by themselves."""
+        return bool(self._pending) and all(report.status.state in _PASSING_STATES for report in self._pending.values())
 
     def batch(self, limit: int) -> list[TaskReport]:
         """Up to `limit` reports to send now. They stay pending until `acknowledge`."""

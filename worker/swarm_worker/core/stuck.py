@@ -27,6 +27,11 @@ class StuckTasks:
         self._grace_s = grace_s
         self._since_s: dict[str, float] = {}
 
+    @property
+    def has_failures(self) -> bool:
+        """Whether a task failed at the last update, for however short a time."""
+        return bool(self._since_s)
+
     def update(self, now_s: float, records: Iterable[TaskRecord]) -> dict[str, str]:
         """Return the failures that have outlasted the grace period, by task id."""
         failures = {record.task.id: text for record in records if (text := _failure(record))}

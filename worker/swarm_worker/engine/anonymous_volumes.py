@@ -123,6 +123,8 @@ class AnonymousVolumeWatch:
         self._notify = listener
         self._unwritten: dict[str, tuple[str, list[_Candidate]]] = {}  # by container id, with the task's id
         self._lock = threading.Lock()  # a finding is passed on before the container's exit is
+        self._has_work = threading.Condition(self._lock)
+        self._closing = threading.Event()
 
     def add(self, container: Container, inspected: Json) -> Container:
         """Return the container with its volumes as they are now, and watch them if it runs."""
@@ -131,16 +133,25 @@ class AnonymousVolumeWatch:
         with self._lock:
             if inspected["State"]["Running"]:
                 self._unwritten[container.id] = (container.task_id, candidates)
+                self._has_work.notify()
             return replace(container, anonymous_volumes=tuple(candidate.look() for candidate in candidates))
 
     def finish(self, container_id: str) -> None:
         """Take a last look when the container has ended: many programs save only as they stop."""
         self._check(container_id, is_last=True)
 
-    def run(self, closing: threading.Event) -> None:
-        """Watch until `closing` is set."""
+    def close(self) -> None:
+        """End `run`."""
+        self._closing.set()
+        with self._has_work:
+            self._has_work.notify()
+
+    def run(self) -> None:
+        """Watch until `close`."""
         spent_s = 0.0
-        while not closing.wait(max(_INTERVAL_S, spent_s / _CPU_SHARE)):
+        while not self._closing.wait(max(_INTERVAL_S, spent_s / _CPU_SHARE)):
+            with self._has_work:
+                self._has_work.wait_for(lambda: self._unwritten or self._closing.is_set())
             began_s = time.thread_time()
             for container_id in list(self._unwritten):
                 self._check(container_id, is_last=False)

@@ -15,6 +15,7 @@ import docker
 import docker.errors
 import requests
 import urllib3
+from docker.transport import UnixHTTPAdapter
 
 from swarm_worker.engine.spec import ApiVersion
 from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, RefusedError, UnavailableError
@@ -27,7 +28,15 @@ PULL_IDLE_TIMEOUT_S = 300  # without any progress of a pull
 NEWEST_API: ApiVersion = (1, 51)
 OLDEST_API: ApiVersion = (1, 40)
 
+_OVER_SOCKET = "http+docker://localhost"  # the library's URL of an engine on a unix socket
 _NO_ANSWER = (docker.errors.DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError)
+
+
+class _OnePool(UnixHTTPAdapter):  # type: ignore[misc]  # the library has no types
+    """Reuses a connection for any URL. The library keeps one open for each of 25 URLs, whatever `num_pools` says."""
+
+    def get_connection(self, _url: str, proxies: object = None) -> Any:
+        return super().get_connection(_OVER_SOCKET, proxies)
 
 
 class _Client(docker.APIClient):  # type: ignore[misc]  # the library has no types
@@ -91,7 +100,10 @@ class DockerApi:
         return client
 
     def _new_client(self, version: str) -> docker.APIClient:
-        return _Client(self.address, version=version, timeout=SHORT_TIMEOUT_S, num_pools=1)
+        client = _Client(self.address, version=version, timeout=SHORT_TIMEOUT_S)
+        if client.base_url == _OVER_SOCKET:
+            client.mount(_OVER_SOCKET, _OnePool(client.get_adapter(_OVER_SOCKET).socket_path, SHORT_TIMEOUT_S))
+        return client
 
     @contextlib.contextmanager
     def translated_errors(self) -> Iterator[None]:

@@ -30,6 +30,7 @@ class Inspected(NamedTuple):
     layers: list[str]
     size_bytes: int
     platform: Platform | None = None
+    has_layer_folders: bool = False  # the engine names them, which it never does with the containerd store
 
 
 class DockerImages:
@@ -71,7 +72,9 @@ class DockerImages:
             found = client.inspect_image(engine_name(name))
             layers = found["RootFS"].get("Layers") or []
             platform = Platform(os=found.get("Os"), architecture=found.get("Architecture"))
-            return Inspected(found["Id"], parse.image_names(found, "RepoTags"), layers, found["Size"], platform)
+            names = parse.image_names(found, "RepoTags")
+            folders = (found.get("GraphDriver") or {}).get("Data")
+            return Inspected(found["Id"], names, layers, found["Size"], platform, has_layer_folders=bool(folders))
         return None
 
     def save(self, engine_id: str) -> Iterator[bytes]:

@@ -91,12 +91,13 @@ class EngineWatch:
         """Start the threads. The listener's first event is EngineUp or EngineDown."""
         self._thread.start()
         self._pinger.start()
-        threading.Thread(target=self.volumes.run, args=(self._closing,), name="volume-watch", daemon=True).start()
+        threading.Thread(target=self.volumes.run, name="volume-watch", daemon=True).start()
 
     def close(self) -> None:
         """Stop; the threads end soon afterwards."""
         self._closing.set()
         self.processes.close()
+        self.volumes.close()
         self._close_stream()
 
     def resync(self) -> None:

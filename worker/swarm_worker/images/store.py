@@ -101,14 +101,15 @@ class ImageStore:
         return self.find(digest_in(name)) if "@" not in name and digest_in(name) not in ("", name) else None
 
     def id_of(self, image: Inspected) -> str:
-        """What all nodes call the image."""
-        if not self.engine.storage().is_containerd:
+        """What all nodes call the image. Each deploy waits for this, so the slow `storage` is asked last."""
+        if noted_id := self._note(image.engine_id).id:
+            return noted_id
+        if image.has_layer_folders or not self.engine.storage().is_containerd:
             return image.engine_id
-        if not self._note(image.engine_id).id:
-            image_id = self._config_digest(image)
-            with self._changing(image.engine_id) as note:
-                note.id = image_id
-        return self._note(image.engine_id).id
+        image_id = self._config_digest(image)
+        with self._changing(image.engine_id) as note:
+            note.id = image_id
+        return image_id
 
     def _config_digest(self, image: Inspected) -> str:
         if stored := self._stored(image.engine_id):

@@ -37,6 +37,7 @@ class LogDrainService:
         self.problem = LastingProblem()
         self._assignments = assignments
         self._on_problem = on_problem
+        self._is_assigned = asyncio.Event()
         self._ledger_file = config.worker_dir / "log-drain.json"
         self._arguments = [config.docker_host, node_id, str(config.kept_logs_dir), str(self._ledger_file)]
 
@@ -44,8 +45,12 @@ class LogDrainService:
         """Work until cancelled. The login is not on the disk, so a new worker waits for a leader."""
         while True:
             if (assignment := self._assigned()) is None:
+                self._is_assigned.clear()
                 await self._note(None)
-                await asyncio.sleep(_POLL_S)
+                if self.problem.text:  # it is withdrawn after a while
+                    await asyncio.sleep(_POLL_S)
+                else:
+                    await self._is_assigned.wait()
                 continue
             try:
                 await self._run_process(assignment)
@@ -53,6 +58,11 @@ class LogDrainService:
                 log.warning("the log drain's process failed", reason=repr(error))
                 await self._note(self._failure())
                 await asyncio.sleep(_RESTART_S)
+
+    def notice_assignments(self) -> None:
+        """Start the process if the leader's last message has brought a drain."""
+        if self._assigned() is not None:
+            self._is_assigned.set()
 
     async def ReadLogDrain(self, _: GetLogDrainRequest) -> NodeLogDrain:  # noqa: N802
         """Return the state and the counters."""

@@ -40,6 +40,7 @@ class Sources:
     def __init__(self, engine: EngineHttp, kept_folder: Path, node_id: str) -> None:
         self._engine = engine
         self._kept_folder = kept_folder
+        self._store = KeptLogs(kept_folder)
         self._node_id = node_id
         self._live: dict[str, Source] = {}
         self._kept: dict[str, Source] = {}
@@ -60,8 +61,7 @@ class Sources:
         changed_at = self._kept_folder.stat().st_mtime if self._kept_folder.exists() else 0
         if changed_at != self._kept_at:
             is_settled = abs(time.time() - changed_at) > _SETTLED_S
-            store = KeptLogs(self._kept_folder)
-            self._kept = {log.container_id: KeptSource(store, log) for log in store.all()}
+            self._kept = {log.container_id: KeptSource(self._store, log) for log in self._store.all()}
             self._kept_at = changed_at if is_settled else None
 
 

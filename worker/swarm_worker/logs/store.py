@@ -1,6 +1,6 @@
 """The folder of kept logs: for each task its frames in TASK.gz, and its record in TASK.json.
 
-A log exists once its record does, which is written last and removed first.  Nothing is held in memory, so any thread or
+A log exists once its record does, which is written last and removed first.  The files alone count, so any thread or
 process may read.  All methods block.
 """
 
@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from errno import ENOSPC
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from swarm_api.containers_pb2 import LogRead
 from swarm_api.files.atomic_file import replacing, write_private
@@ -32,17 +32,29 @@ _TASK_ID = re.compile(r"[\w-]{1,128}", re.ASCII)
 _FIELDS = frozenset(field.name for field in dataclasses.fields(KeptLog))
 
 
+class _FileVersion(NamedTuple):
+    """Tells the file of a record from the one that replaces it."""
+
+    task_id: str
+    inode: int
+    changed_ns: int
+    size_bytes: int
+
+
 class KeptLogs:
     """The logs of this node's removed containers."""
 
     def __init__(self, folder: Path, reserve_bytes: int = RESERVE_BYTES) -> None:
         self._folder = folder
         self._reserve_bytes = reserve_bytes
+        self._listed: dict[_FileVersion, KeptLog | None] = {}
 
     def all(self) -> list[KeptLog]:
-        """Return the records, by the time of their first lines."""
-        found = (self.find(path.stem) for path in self._folder.glob("*.json"))
-        return sorted(filter(None, found), key=lambda log: log.first_ns)
+        """Return the records, by the time of their first lines. Only those written since the last call are read."""
+        before = self._listed
+        listed = {version: before.get(version) or self.find(version.task_id) for version in self._record_files()}
+        self._listed = listed
+        return sorted(filter(None, listed.values()), key=lambda log: log.first_ns)
 
     def find(self, task_id: str) -> KeptLog | None:
         """Return the record of a task's log, if it is kept."""
@@ -114,6 +126,12 @@ class KeptLogs:
         """Return the room on the folder's disk."""
         existing = next(folder for folder in (self._folder, *self._folder.parents) if folder.exists())
         return shutil.disk_usage(existing).free
+
+    def _record_files(self) -> Iterator[_FileVersion]:
+        for path in self._folder.glob("*.json"):
+            with suppress(FileNotFoundError):
+                status = path.stat()
+                yield _FileVersion(path.stem, status.st_ino, status.st_ctime_ns, status.st_size)
 
     def _write_record(self, log: KeptLog) -> None:
         write_private(self._path(log.task_id, ".json"), json.dumps(dataclasses.asdict(log)).encode())

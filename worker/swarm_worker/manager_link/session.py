@@ -128,6 +128,7 @@ class Session:
         self._boot_id = random.getrandbits(63)
         self._reported_description = NodeDescription()
         self._open_timeout_s = OPEN_TIMEOUT_S
+        self._report_delay_s = 0.0
         self._named_leader: str | None = None  # by the manager that refused last; None: none has, since the session
         self._renew = asyncio.Event()
         self.connected = asyncio.Event()
@@ -321,6 +322,8 @@ class Session:
             self._on_managers(self._managers)
         if message.HasField("node"):
             self._on_node(message.node)
+        if message.HasField("report_delay"):
+            self._report_delay_s = message.report_delay.ToTimedelta().total_seconds()
         if message.trusted_ca:
             self._on_trusted_ca(message.trusted_ca)
         for order in message.dials:
@@ -342,11 +345,25 @@ class Session:
     async def _report(self, session: OpenSession) -> None:
         while True:
             await self._agent.has_updates.wait()
+            await self._wait_for_outcome()
             await asyncio.sleep(BATCH_WINDOW_S)
             self._agent.has_updates.clear()
             self.reported.clear()
             await self._send_reports(session)
             self.reported.set()
+
+    async def _wait_for_outcome(self) -> None:
+        """Give tasks a moment to get further: a call and a commit for each step would occupy the leader of many."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._report_delay_s):
+                while self._may_delay_reports():
+                    self._agent.has_updates.clear()
+                    await self._agent.has_updates.wait()
+
+    def _may_delay_reports(self) -> bool:
+        if not self._report_delay_s or self._is_leaving:
+            return False
+        return self._agent.reports.are_passing() and self._description() == self._reported_description
 
     async def _send_reports(self, session: OpenSession) -> None:
         """Send all reports there are; unacknowledged ones are sent again, in this session or the next."""
@@ -370,6 +387,7 @@ class Session:
             agent.reports.acknowledge(reports)
             self._reported_description = description
             self._is_leaving = self._is_leaving and not is_last
+            await self._wait_for_outcome()
 
 
 async def _wait_applied(session: OpenSession, *, starting: bool) -> list[str]:

@@ -134,6 +134,7 @@ class NodeNetwork:
             is_news, self._confirmed = plan != self._plan or confirmed != self._confirmed, confirmed
             if full or is_news or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)
+            self._plan = plan  # an equal one may stem from other assignments
             self._faults = self._lasting_faults.update(
                 self._clock(), plan.network_ids, self._ready, engine_rules_lost=self._firewall.engine_rules_lost
             )

@@ -224,6 +224,11 @@ class Overlays:
         Raises NetworkError.
         """
         with self._forgetting_on_error(spec, "create"):
+            if not exists(spec.bridge):  # the engine does not notice, and with live-restore it reattaches no container
+                raise KernelError(
+                    f"Another program removed the bridge {spec.bridge}: restart the engine (systemctl restart docker), "
+                    "and then this node's tasks ('swarm-cli service update --force SERVICE')."
+                )
             # The engine may have replaced the bridge.
             devices = (spec.without_peers(), underlay, socket.if_nametoindex(spec.bridge))
             if self._devices.get(spec.network_id) != devices:

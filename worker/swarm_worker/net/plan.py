@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
+from operator import is_
 from typing import NamedTuple
 
 from swarm_api import naming
@@ -234,6 +235,7 @@ class NetworkPlan:
     macvlans: tuple[MacvlanView, ...] = ()
     family: Family = IPV4  # of the addresses in `networks` and `ports`
     proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
+    source: tuple[Assignment, ...] = field(default=(), compare=False, repr=False)  # its assignments
 
     @property
     def network_ids(self) -> frozenset[str]:
@@ -279,9 +281,12 @@ def make_plan(
     Networks whose assignments are the same as in the node's plan `before` are taken from it, with all that was derived
     from them.
     """
+    source = tuple(assignments)
+    if before and len(before.source) == len(source) and all(map(is_, before.source, source)):
+        return before
     items: dict[str | None, list[Assignment]] = defaultdict(list)
     parts: dict[str, list[Assignment]] = defaultdict(list)  # by network id
-    for assignment in assignments:
+    for assignment in source:
         kind = assignment.WhichOneof("item")
         if kind in ("gateway", "endpoint", "service"):
             parts[getattr(assignment, kind).network_id].append(assignment)
@@ -319,7 +324,9 @@ def make_plan(
     if items["proxy"]:
         on_hosts = _host_targets(parts[HOST_NETWORK], items["route"])
         targets = frozenset([*_proxy_targets(networks, items["route"]), *on_hosts])
-    return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans, proxy_targets=targets)
+    return NetworkPlan(
+        node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans, proxy_targets=targets, source=source
+    )
 
 
 @lru_cache(maxsize=2**14)

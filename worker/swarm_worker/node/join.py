@@ -46,6 +46,7 @@ from swarm_worker.manager_link.channels import open_channel, reason_of
 
 CONNECT_S = 4.0
 ISSUE_S = 15.0  # long enough for an election
+_JOIN_S = 40.0  # and for a thousand machines that asked just before
 _ANY_CLOCK = timedelta(days=365)  # a machine whose clock is wrong must get far enough to learn that
 
 
@@ -112,7 +113,7 @@ async def join(
     async def issue(channel: grpc.aio.Channel) -> IssueNodeCertificateResponse:
         if check:
             await check(channel)
-        return await CaStub(channel).IssueNodeCertificate(request, timeout=ISSUE_S)
+        return await CaStub(channel).IssueNodeCertificate(request, timeout=_JOIN_S)
 
     manager, answer = await ask_with_token(addresses, token, issue)
     return Issued(answer, NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem), manager)

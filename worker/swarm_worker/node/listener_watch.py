@@ -6,14 +6,14 @@ more seldom.
 
 import asyncio
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import IPv6Address
-from pathlib import Path
 
 import structlog
 from swarm_api.addresses import split_address
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, PortConfig
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
 from swarm_worker.core.events import Container, ImagePortFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
@@ -28,7 +28,6 @@ from swarm_worker.tasks.runtime import UnavailableError
 
 _MIN_PAUSE_S, _MAX_PAUSE_S = 0.2, 30.0
 _PAUSE_PER_STEADY_S = 0.05
-_NEW_TASKS_POLL_S = 1.0
 _MAX_LISTENERS = 100
 _ENGINES_RESOLVER = "127.0.0.11"
 #: Others, such as gVisor, may keep their sockets out of this kernel.
@@ -37,13 +36,13 @@ _PLAIN_RUNTIMES = frozenset({"", "runc", "io.containerd.runc.v2", "crun", "nvidi
 log = structlog.get_logger(__name__)
 
 
-def listeners_of(container: Container) -> list[Listener] | None:
+async def listeners_of(container: Container) -> list[Listener] | None:
     """Return where a container listens, the lowest port first, or None if that cannot be read."""
     try:
         if container.runtime not in _PLAIN_RUNTIMES or not is_in_container(container.pid, container.id):
             return None
-        addresses = tcp_listeners(Path(f"/proc/{container.pid}/net"))
-    except OSError:
+        addresses = await in_network_of(container.pid, tcp_listeners)
+    except (OSError, UnavailableError):
         return None
     found = (Listener(_unmapped(host), port) for host, port in map(split_address, addresses))
     own = (listener for listener in found if listener.host != _ENGINES_RESOLVER)
@@ -74,15 +73,17 @@ class ListenerWatch:
 
     async def run(self) -> None:
         """Watch until cancelled."""
+        changed = self._agent.subscribe()
         while True:
+            changed.clear()
             await self._look_at_due_tasks()
-            await asyncio.sleep(self._pause_s())
+            await asyncio.sleep(_MIN_PAUSE_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._until_due_s()):
+                    await changed.wait()
 
-    def _pause_s(self) -> float:
-        if any(state == TASK_STATE_STARTING for _, state, _ in self._watched):  # it may get requests any moment
-            return _MIN_PAUSE_S
-        pauses_s = (watched.due_s - time.monotonic() for watched in self._watched.values())
-        return max(min([_NEW_TASKS_POLL_S, *pauses_s]), _MIN_PAUSE_S)
+    def _until_due_s(self) -> float | None:
+        return min((watched.due_s - time.monotonic() for watched in self._watched.values()), default=None)
 
     async def _look_at_due_tasks(self) -> None:
         before, self._watched = self._watched, {}
@@ -106,7 +107,7 @@ class ListenerWatch:
         return ""
 
     async def _look(self, record: TaskRecord, container: Container, watched: _Watched, ingress: str) -> None:
-        listeners = await asyncio.to_thread(listeners_of, container)
+        listeners = await listeners_of(container)
         if listeners is None:
             return
         if listeners != watched.listeners:

@@ -50,7 +50,7 @@ class RouteProbes:
         """Try the targets side by side."""
         answer = ProbeRoutesResponse(outcomes=await asyncio.gather(*map(self._probe, request.targets)))
         for record in filter(None, map(self._record_of, request.task_ids)):
-            if record.container and (listeners := await asyncio.to_thread(listeners_of, record.container)) is not None:
+            if record.container and (listeners := await listeners_of(record.container)) is not None:
                 answer.listeners[record.task.id].addresses.extend(join_address(*listener) for listener in listeners)
         self._add_counts(answer)
         return answer

@@ -110,9 +110,7 @@ class NodeServices:
         self._log_keeper = LogKeeper(runtime, KeptLogs(config.kept_logs_dir), self.agent.assignments, self.agent.record)
         self._log_drain: LogDrainService = LogDrainService(config, node.node_id, self.agent.assignments, self._describe)
         self._traffic = Traffic(config.proxy_dir / ADMIN_SOCKET)
-        self.proxy: Proxy = Proxy(
-            config, self.agent.assignments, self.agent.on_proxy, before_reload=self._traffic.track
-        )
+        self.proxy: Proxy = Proxy(config, self.agent.assignments, self._on_proxy, before_reload=self._traffic.track)
         self._probes = RouteProbes(
             self.agent.assignments, self.proxy.servers, self._traffic.counters, self.agent.record
         )
@@ -141,7 +139,7 @@ class NodeServices:
             trusted_ca=lambda: identity.trusted_ca,
             on_trusted_ca=self._on_trusted_ca,
             on_dial=self._tunnels.dial,
-            on_assignments=self._floating.notice_assignments,
+            on_assignments=self._on_assignments,
             floating_reports=lambda: self._floating.reports,
             load=lambda: self._readings.load,
         )
@@ -253,6 +251,14 @@ class NodeServices:
 
     async def _resume_after_backup(self, note: Path) -> None:
         await (await self._container_service()).resume_noted(note)
+
+    def _on_assignments(self) -> None:
+        self._floating.notice_assignments()
+        self._log_drain.notice_assignments()
+
+    def _on_proxy(self, problem: str) -> None:
+        self.agent.on_proxy(problem)
+        self._traffic.notice_proxy()
 
     def _hears_leader(self) -> bool:
         return self.session.hears_leader()

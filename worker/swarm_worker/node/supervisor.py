@@ -2,13 +2,12 @@
 
 The manager is a process of its own, so that a crash of the daemon does not cost the cluster a manager: when the daemon
 starts again, it finds the running manager by its pid file and watches it like its own child, unless it is of another
-version. The manager's output goes to `<state>/log/manager.log`, which is rotated when it grows too long.
+version. The manager's output goes to `<state>/log/manager.log`.
 """
 
 import asyncio
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
 from collections.abc import Sequence
@@ -17,7 +16,6 @@ from pathlib import Path
 
 import structlog
 from swarm_api.files.atomic_file import open_log, write_private
-from swarm_api.node_paths import rotated
 from swarm_api.releases import VERSION
 
 from swarm_worker import procfs
@@ -25,8 +23,6 @@ from swarm_worker import procfs
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
 STABLE_S = 30.0  # a manager that ran this long is restarted after the shortest pause again
 STOP_GRACE_S = 10.0
-LOG_LIMIT_BYTES = 10 * 1024 * 1024
-LOG_CHECK_S = 60.0
 
 log = structlog.get_logger(__name__)
 
@@ -68,18 +64,14 @@ class Supervisor:
         """Supervise until cancelled. The manager keeps running: `stop` stops it, and the next `run` finds it."""
         backoff_s = BACKOFF_S[0]
         loop = asyncio.get_running_loop()
-        rotation = loop.create_task(self._rotate_loop())
-        try:
-            while True:
-                began = loop.time()
-                code = await self._run_once()
-                backoff_s = BACKOFF_S[0] if loop.time() - began > STABLE_S else backoff_s
-                self.state = f"restarting: {_ending(code)}; {self.last_words()}"
-                log.warning("the manager exited", exit_code=code, restart_in_s=backoff_s)
-                await asyncio.sleep(backoff_s)
-                backoff_s = min(backoff_s * 2, BACKOFF_S[1])
-        finally:
-            rotation.cancel()
+        while True:
+            began = loop.time()
+            code = await self._run_once()
+            backoff_s = BACKOFF_S[0] if loop.time() - began > STABLE_S else backoff_s
+            self.state = f"restarting: {_ending(code)}; {self.last_words()}"
+            log.warning("the manager exited", exit_code=code, restart_in_s=backoff_s)
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(backoff_s * 2, BACKOFF_S[1])
 
     def last_words(self) -> str:
         """The last line of the manager's log."""
@@ -157,18 +149,6 @@ class Supervisor:
                 os.kill(process.pid, signal.SIGKILL)
         self._pid_file.unlink(missing_ok=True)
         self._version_file.unlink(missing_ok=True)
-
-    async def _rotate_loop(self) -> None:
-        while True:
-            with contextlib.suppress(OSError):  # no log yet, or a full disk: tried again next time
-                await asyncio.to_thread(self._rotate)
-            await asyncio.sleep(LOG_CHECK_S)
-
-    def _rotate(self) -> None:
-        """Keep one older part. The manager appends, so it continues at the start of the truncated file."""
-        if self._log_file.stat().st_size > LOG_LIMIT_BYTES:
-            shutil.copy(self._log_file, rotated(self._log_file))
-            os.truncate(self._log_file, 0)
 
 
 async def _end_of(pid: int) -> None:

@@ -76,13 +76,14 @@ class Driver:
         with self._lock:
             failure = ""
             try:
+                was_outdated = self._process.is_outdated()
                 if assignments is None:
                     self._revive()
                 elif config is None:
                     self._remove()
                 else:
-                    self._serve(assignments, config)
-                if self._process.is_outdated():
+                    self._serve(assignments, config, is_outdated=was_outdated)
+                if was_outdated and self._process.is_outdated():  # a change may have reloaded it
                     log.info("HAProxy or one of its libraries was updated")
                     self._reload_process()
             except (ProxyError, RefusedError) as error:
@@ -108,10 +109,10 @@ class Driver:
         self._running = self._inputs = None
         self._rejected, self._taken_ports, self._leftovers = {}, frozenset(), Leftovers()
 
-    def _serve(self, assignments: Sequence[Assignment], config: RoutingConfig) -> None:
+    def _serve(self, assignments: Sequence[Assignment], config: RoutingConfig, *, is_outdated: bool) -> None:
         if not self._process.pid:
             self._program = self._running = self._inputs = None
-        elif self._process.is_outdated():
+        elif is_outdated:
             with contextlib.suppress(ProxyError):  # the running one must get its tasks, whatever is installed
                 self._program = find_program()  # another version may need other files
         self._program = self._program or find_program()
@@ -120,7 +121,7 @@ class Driver:
             return
         self._inputs, self._leftovers = None, replace(self._leftovers, exist=True)
         self._rejected = {item.key: item for item in assignments if self._rejected.get(item.key) == item}
-        while plan := make_plan(assignments, machine, frozenset(self._rejected)):
+        while plan := make_plan(assignments, machine, frozenset(self._rejected), self._running):
             try:
                 self._load(plan, self._program)
                 break

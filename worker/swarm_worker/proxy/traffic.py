@@ -65,6 +65,7 @@ class Traffic:
         self._lost: _Process | None = None  # it may only have been slow, and must not be counted twice
         self._began_s = time.monotonic()
         self._turn = asyncio.Lock()
+        self._may_have_proxy = asyncio.Event()
 
     @property
     def pids(self) -> list[str]:
@@ -77,9 +78,16 @@ class Traffic:
             while True:
                 await self.track()
                 await asyncio.sleep(_POLL_S)
+                if not self._processes and not self.admin_socket.exists():
+                    self._may_have_proxy.clear()
+                    await self._may_have_proxy.wait()
         finally:
             for process in self._processes:
                 process.writer.close()
+
+    def notice_proxy(self) -> None:
+        """Look for HAProxy again: it may have been started."""
+        self._may_have_proxy.set()
 
     async def track(self) -> None:
         """Release old processes that are done, and connect to a new one. Call it before each reload, too."""

@@ -28,7 +28,6 @@ from swarm_worker.tasks.runtime import RefusedError
 
 T = TypeVar("T")
 _MAX_THREADS = 32  # of all traces together
-_THREAD_NET = Path("/proc/thread-self/net")
 
 
 class TraceRpcs(ContainerRpcs):
@@ -68,7 +67,7 @@ class TraceRpcs(ContainerRpcs):
         pid = await self._pid(request.own.task_id)
         state = await self._on_node(partial(kernel.node_state, request))
         state.missing_in_container.extend(await self._inside(pid, partial(kernel.missing_in_container, request.own)))
-        state.listeners.extend(await self._inside(pid, partial(tcp_listeners, _THREAD_NET)))
+        state.listeners.extend(await self._inside(pid, tcp_listeners))
         if request.ping_node:
             state.node_answers, state.gateway_answers = await asyncio.gather(
                 self._on_node(partial(probes.answers, request.peer.node_address)),

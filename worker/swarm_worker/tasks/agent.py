@@ -122,6 +122,7 @@ class Agent:
         self._draining = False
         self._engine_checked = asyncio.Event()
         self._step_finished = asyncio.Condition()
+        self._subscriptions: list[asyncio.Event] = []
 
     @property
     def engine_up(self) -> bool:
@@ -182,6 +183,14 @@ class Agent:
         """Give the core an event, and start the effects it asks for."""
         for effect in self._machine.handle(event):
             self._start(effect)
+        for changed in self._subscriptions:
+            changed.set()
+
+    def subscribe(self) -> asyncio.Event:
+        """Return an event that is set whenever a record or the networking may have changed. The caller clears it."""
+        changed = asyncio.Event()
+        self._subscriptions.append(changed)
+        return changed
 
     def executor_with(self, needs: Iterable[Assignment], post: Callable[[events.Event], None]) -> TaskExecutor:
         """Return an executor for a container that is not assigned to the node. The caller closes it."""
@@ -380,13 +389,17 @@ class Agent:
 
     async def _report_stuck_tasks(self) -> None:
         stuck = StuckTasks(PROBLEM_DELAY_S)
+        changed = self.subscribe()
         while True:
             await asyncio.sleep(STUCK_POLL_S)
+            changed.clear()
             found = stuck.update(time.monotonic(), self.records if self.engine_up else ())
             is_news = found.keys() != self._stuck_tasks.keys()  # an error's text may differ each time
             self._stuck_tasks = found
             if is_news:
                 await self.describe()
+            if not stuck.has_failures:
+                await changed.wait()
 
     async def _describe_soon(self) -> None:
         await asyncio.sleep(PROBLEM_DELAY_S)

@@ -35,7 +35,7 @@ from swarm_worker.core.events import (
 )
 from swarm_worker.tasks.binds import provide_sources, refuse_detours
 from swarm_worker.tasks.files import TaskFiles
-from swarm_worker.tasks.resolv_conf import resolv_conf
+from swarm_worker.tasks.resolv_conf import node_domains, resolv_conf
 from swarm_worker.tasks.runtime import (
     CreateOrder,
     EngineError,
@@ -185,8 +185,9 @@ class TaskExecutor:
         """Write the name servers of running containers again: they change when a node joins or leaves a network."""
 
         def update() -> None:
+            domains = node_domains()
             for task in tasks:
-                self._files.update_resolv_conf(task.id, self._resolv_conf(task))
+                self._files.update_resolv_conf(task.id, self._resolv_conf(task, domains))
 
         await self._run_in(self._stops, update)
 
@@ -222,9 +223,7 @@ class TaskExecutor:
         node = await self._node()
         values = values_of(assigned, self._node_id, node)
         task = _expand_templates(assigned, values)
-        await self._run_in(self._starts, refuse_detours, assigned, task)
-        await self._run_in(self._starts, provide_sources, task, node.hostname)
-        await self._run_in(self._starts, require_whole_folders, task)
+        await self._run_in(self._starts, _prepare_binds, assigned, task, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)
@@ -354,9 +353,9 @@ class TaskExecutor:
             ),
         )
 
-    def _resolv_conf(self, task: Task) -> str:
+    def _resolv_conf(self, task: Task, domains: Sequence[str] | None = None) -> str:
         resolvers = self._addressing.container_dns(task)
-        return resolv_conf(resolvers, task.spec.container.dns_config) if resolvers else ""
+        return resolv_conf(resolvers, task.spec.container.dns_config, domains) if resolvers else ""
 
     async def _pull(self, task_ids: Sequence[str], image: str) -> None:
         """Pull for tasks of one service."""
@@ -386,6 +385,12 @@ class TaskExecutor:
 
     async def _run_in(self, pool: ThreadPoolExecutor, function: Callable[..., T], *args: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(pool, function, *args)
+
+
+def _prepare_binds(assigned: Task, task: Task, hostname: str) -> None:
+    refuse_detours(assigned, task)
+    provide_sources(task, hostname)
+    require_whole_folders(task)
 
 
 def _expand_templates(task: Task, values: Values) -> Task:

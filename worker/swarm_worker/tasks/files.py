@@ -9,6 +9,7 @@ of the daemon.  Its pinned binds (pinned_binds.py) last as long as its container
 import os
 import shutil
 import subprocess
+import threading
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
@@ -38,6 +39,8 @@ class TaskFiles:
         self.docker_view = run_dir / "view" / "shared"  # the folder with the read-only socket
         self._folder = run_dir / "files"
         self._resolv_confs = run_dir / "resolv"
+        self._resolv_texts: dict[str, str] = {}  # as written, by task id
+        self._writing_resolv = threading.Lock()
 
     def write(self, task: Task, content: Callable[[str], bytes]) -> tuple[FileMount, ...]:
         """Write the task's files; `content` returns the bytes of a key (`secret/ID`, `config/ID`)."""
@@ -67,7 +70,7 @@ class TaskFiles:
         if target in [path for _, path, _ in _wanted(task)] or target in archives_of(task.spec.container):
             return ()
         self._resolv_confs.mkdir(mode=0o700, parents=True, exist_ok=True)
-        resolv_conf.write_in_place(self._resolv_confs / task.id, text)
+        self._write_resolv(task.id, text)
         return (FileMount(self._resolv_confs / task.id, target),)
 
     def shared_resolv_conf(self, task_id: str) -> tuple[FileMount, ...]:
@@ -81,8 +84,13 @@ class TaskFiles:
 
     def update_resolv_conf(self, task_id: str, text: str) -> None:
         """Change what the task's container sees, if it has such a file."""
-        if text and (self._resolv_confs / task_id).exists():
+        if text and text != self._resolv_texts.get(task_id) and (self._resolv_confs / task_id).exists():
+            self._write_resolv(task_id, text)
+
+    def _write_resolv(self, task_id: str, text: str) -> None:
+        with self._writing_resolv:
             resolv_conf.write_in_place(self._resolv_confs / task_id, text)
+            self._resolv_texts[task_id] = text
 
     def leave_empty(self, sources: Iterable[Path]) -> None:
         """Put empty files where those were that an exited container mounts; other sources are left alone.
@@ -104,6 +112,7 @@ class TaskFiles:
         """Remove the task's files, if it has any."""
         remove_folder(self._folder / task_id)
         (self._resolv_confs / task_id).unlink(missing_ok=True)
+        self._resolv_texts.pop(task_id, None)
 
     def keep_only(self, task_ids: Collection[str]) -> None:
         """Remove the files of all other tasks, which a crash left behind."""

@@ -15,15 +15,25 @@ PATH_IN_CONTAINER = "/etc/resolv.conf"
 _NO_DOMAIN = "."  # as a search domain: none, not even the node's
 
 
-def resolv_conf(resolvers: Sequence[str], wanted: DnsConfig) -> str:
-    """The content of the file; `resolvers` are addresses of nodes, the container's own node's first."""
+def resolv_conf(resolvers: Sequence[str], wanted: DnsConfig, of_node: Sequence[str] | None = None) -> str:
+    """The content of the file; `resolvers` are addresses of nodes, the container's own node's first.
+
+    `of_node` is the result of `node_domains`, from a caller that writes many files.
+    """
+    if of_node is None:
+        of_node = node_domains()
     inside = [server for server in wanted.nameservers if _is_loopback(server)]  # run by the container itself
-    search = [domain for domain in wanted.search or _search_domains(RESOLV_CONF) if domain != _NO_DOMAIN]
+    search = [domain for domain in wanted.search or of_node if domain != _NO_DOMAIN]
     options = list(wanted.options)
     if not any(option.startswith("ndots:") for option in options):
         options.append("ndots:0")  # `web` is a service first, and only then a host in a search domain
     lines = [*(f"nameserver {server}" for server in (*inside, *resolvers)), f"options {' '.join(options)}"]
     return "\n".join([*lines, *([f"search {' '.join(search)}"] if search else []), ""])
+
+
+def node_domains() -> Sequence[str]:
+    """Read the search domains of this machine."""
+    return _search_domains(RESOLV_CONF)
 
 
 def write_in_place(path: Path, text: str) -> None:

@@ -26,6 +26,7 @@ from swarm_worker.core.proxy.plan import (
     Machine,
     Plan,
     Server,
+    SharedFiles,
     UnusableError,
 )
 from swarm_worker.core.proxy.script import script
@@ -35,8 +36,13 @@ from swarm_worker.core.proxy.uploads import upload_files
 _ROUTE_KEY, _CERTIFICATE_KEY = "route/", "certificate/"
 
 
-def make_plan(assignments: Iterable[Assignment], machine: Machine, rejected: Collection[str] = ()) -> Plan | None:
-    """Return the plan, or None if the node runs no proxy. `rejected` has keys that `blamed_keys` has given."""
+def make_plan(
+    assignments: Iterable[Assignment], machine: Machine, rejected: Collection[str] = (), before: Plan | None = None
+) -> Plan | None:
+    """Return the plan, or None if the node runs no proxy. `rejected` has keys that `blamed_keys` has given.
+
+    While the routes stay the same, their shared files are taken from the plan `before`.
+    """
     by_kind: dict[str | None, list[Assignment]] = defaultdict(list)
     for item in assignments:
         by_kind[item.WhichOneof("item")].append(item)
@@ -54,7 +60,7 @@ def make_plan(assignments: Iterable[Assignment], machine: Machine, rejected: Col
         draft.add_route(item.route, endpoints, serving[item.route.auth_service_id])
     for item in sorted(by_kind["certificate"], key=lambda item: item.key):
         draft.add_certificate(item.certificate)
-    return draft.finish(is_withdrawn=bool(by_kind["withdrawn"]))
+    return draft.finish(before, is_withdrawn=bool(by_kind["withdrawn"]))
 
 
 def blamed_keys(plan: Plan, output: str) -> frozenset[str]:
@@ -126,8 +132,13 @@ class _Draft:
         except UnusableError as error:
             self._problems[key] = f"the certificate for {_first_host(certificate.hosts)} is not used: {error}"
 
-    def finish(self, *, is_withdrawn: bool) -> Plan:
-        texts = self._shared_files(is_withdrawn=is_withdrawn)
+    def finish(self, before: Plan | None, *, is_withdrawn: bool) -> Plan:
+        inputs = (self._proxy, self._machine, self._routes, is_withdrawn)
+        if before and before.shared.inputs == inputs:
+            shared = before.shared
+        else:
+            shared = SharedFiles(inputs, self._shared_files(is_withdrawn=is_withdrawn))
+        texts = dict(shared.texts)
         structure = "\0".join([*texts.values(), *(backend.text for backend in self._backends.values())])
         texts[CONFIG_FILE] += "".join(map(self._backend_with_servers, self._backends))
         texts[CERTIFICATE_LIST] = "".join(f"{file} {' '.join(hosts)}\n" for file, hosts in self._hosts.items())
@@ -139,6 +150,7 @@ class _Draft:
             certificates=self._hosts,
             structure=hashlib.sha256(structure.encode()).hexdigest(),
             problems=self._problems,
+            shared=shared,
         )
 
     def _add_question(self, assigned: RouteAssignment, endpoints: Sequence[EndpointAssignment]) -> None:

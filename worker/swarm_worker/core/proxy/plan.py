@@ -46,6 +46,14 @@ class Server(NamedTuple):
         return f"{self.address} weight {self.weight} {pooling} {self.options}".rstrip()
 
 
+@dataclass(frozen=True, repr=False)  # routes hold passwords
+class SharedFiles:
+    """The files that all routes have in common. No task or certificate changes them."""
+
+    inputs: tuple[object, ...]
+    texts: Mapping[str, str]
+
+
 @dataclass(frozen=True, repr=False)  # it holds private keys
 class Plan:
     """Everything that HAProxy should run with."""
@@ -57,3 +65,4 @@ class Plan:
     certificates: Mapping[str, tuple[str, ...]]  # the hosts of each certificate's file
     structure: str  # a digest of all that only a reload can change
     problems: Mapping[str, str]  # by the key of an assignment: why it is not served
+    shared: SharedFiles

@@ -59,7 +59,7 @@ class PortGuard:
         try:
             if self._lookup and self._take_lookup(names) and self._has_taken_over:
                 self._write(plan, verify=False)  # the next lookup may take long
-            is_complete = not self._lookup and self._bind(names)
+            is_complete = not self._lookup and self._bind(names, full=full)
         except NetworkError:
             if self._has_taken_over:  # else the table of an earlier worker knows more
                 self._write(plan, verify=full)
@@ -87,10 +87,12 @@ class PortGuard:
     def _bound_ports(self) -> set[str]:
         return {sender.port for found in self._senders.values() for sender in found}
 
-    def _bind(self, interfaces: set[str]) -> bool:
+    def _bind(self, interfaces: set[str], *, full: bool) -> bool:
         """Find the containers behind new ports; whether every port of an overlay network has one now."""
         new = {name for name in interfaces - self._bound_ports() if name.startswith(PORT_PREFIX)}
         self._foreign &= new
+        if not full:  # the engine never moves a port to another bridge
+            new -= self._foreign
         if not new:
             return True
         from swarm_worker.net.kernel.bridge_ports import places_of
@@ -109,7 +111,7 @@ class PortGuard:
         if again:
             places |= places_of({sender.port for key in again for sender in self._senders[key]})
         ports = {place: port for port, place in places.items() if place[0].startswith(naming.BRIDGE_PREFIX)}
-        self._foreign = frozenset(port for port, place in places.items() if place not in ports)
+        self._foreign = (self._foreign - new) | {port for port, place in places.items() if place not in ports}
         if new.intersection(ports.values()):
             self._lookup = self._driver.look_up(partial(_bindings, ports, self.containers.keys() - again))
             if not self._take_lookup(interfaces):

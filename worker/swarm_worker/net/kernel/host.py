@@ -15,9 +15,10 @@ from swarm_api.defaults import MAX_ROUTES, PROXY_UID, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE, bridge_of
 
 from swarm_worker.net.families import family_of
+from swarm_worker.net.kernel import sockets
 from swarm_worker.net.kernel.commands import run
 
-PROC_NET = Path("/proc/self/net")
+PROC_NET = Path("/proc/thread-self/net")
 DNS_PORT, LOCALHOST = 53, "127.0.0.1"
 
 PortKey = tuple[str, int]  # protocol, port
@@ -39,10 +40,9 @@ def listening_ports(proc_net: Path = PROC_NET) -> set[PortKey]:
     found = set()
     overlays = _overlay_subnets(proc_net / "route")
     for protocol in ("tcp", "udp"):
-        for name in (protocol, f"{protocol}6"):
-            for address, port in _listeners(proc_net / name, except_uid=PROXY_UID):
-                if port != DNS_PORT or not _is_for_resolvers(address, overlays):
-                    found.add((protocol, port))
+        for address, port in _listeners(proc_net, protocol, except_uid=PROXY_UID):
+            if port != DNS_PORT or not _is_for_resolvers(address, overlays):
+                found.add((protocol, port))
     return found
 
 
@@ -62,12 +62,19 @@ def _overlay_subnets(routes: Path) -> list[ipaddress.IPv4Network]:
     return [ipaddress.IPv4Network(f"{_address(row[1])}/{_address(row[7])}") for row in rows]
 
 
-def tcp_listeners(proc_net: Path) -> list[str]:
+def tcp_listeners(proc_net: Path = PROC_NET) -> list[str]:
     """Where programs accept TCP connections, as HOST:PORT."""
-    return sorted({join_address(*one) for name in ("tcp", "tcp6") for one in _listeners(proc_net / name)})
+    return sorted({join_address(*one) for one in _listeners(proc_net, "tcp")})
 
 
-def _listeners(table: Path, except_uid: int | None = None) -> Iterator[tuple[str, int]]:
+def _listeners(proc_net: Path, protocol: str, except_uid: int | None = None) -> list[tuple[str, int]]:
+    if protocol == "tcp" and proc_net == PROC_NET:
+        with contextlib.suppress(OSError):  # the files are slow, but every kernel has them
+            return sockets.listening(except_uid)
+    return [found for name in (protocol, f"{protocol}6") for found in _listeners_in(proc_net / name, except_uid)]
+
+
+def _listeners_in(table: Path, except_uid: int | None) -> Iterator[tuple[str, int]]:
     if not table.exists():  # without IPv6
         return
     with table.open() as lines:

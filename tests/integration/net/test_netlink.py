@@ -1,0 +1,57 @@
+"""Our netlink requests against iproute2 and /proc, each test in a network namespace of its own."""
+
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from swarm_worker.floating.interfaces import hold, read_interfaces, release
+from swarm_worker.libc import checked, libc
+from swarm_worker.net.kernel import sockets
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.host import interface_addresses, tcp_listeners
+
+pytestmark = pytest.mark.integration
+_CLONE_NEWNET = 0x40000000
+
+
+def ip(command: str) -> None:
+    run(["ip", *command.split()])
+
+
+@pytest.fixture(autouse=True)
+def _own_network() -> Iterator[None]:
+    with Path("/proc/thread-self/ns/net").open("rb") as original:
+        checked(libc.unshare(_CLONE_NEWNET))
+        try:
+            ip("link set lo up")
+            ip("link add br0 up type bridge")
+            yield
+        finally:
+            checked(libc.setns(original.fileno(), _CLONE_NEWNET))
+
+
+@pytest.mark.parametrize("address", ["192.0.2.7", "2001:db8::7"])
+def test_a_floating_address_differs_from_those_of_the_machine(address: str) -> None:
+    ip("address add 192.0.2.1/24 dev br0")
+    (before,) = read_interfaces()
+    hold(before, address, 10)
+    (holding,) = read_interfaces()
+    assert (holding.floating, list(map(str, holding.own))) == ({address}, ["192.0.2.1/24"])
+    assert interface_addresses() == {"192.0.2.1": "br0"}
+    release(holding, address)
+    assert not read_interfaces()[0].floating
+
+
+def test_listeners_are_those_in_proc(tmp_path: Path) -> None:
+    with (
+        socket.create_server(("127.0.0.1", 8080)),
+        socket.create_server(("::", 443), family=socket.AF_INET6) as foreign,
+        socket.create_connection(("127.0.0.1", 8080)),
+    ):
+        os.fchown(foreign.fileno(), 1234, 0)
+        for name in ("tcp", "tcp6"):
+            (tmp_path / name).write_text(Path("/proc/thread-self/net", name).read_text())
+        assert tcp_listeners() == tcp_listeners(tmp_path) == ["127.0.0.1:8080", "[::]:443"]
+        assert sockets.listening(except_uid=1234) == [("127.0.0.1", 8080)]
