@@ -148,7 +148,7 @@ _SERVER_OPTIONS = (
     ("grpc.server_handshake_timeout_ms", 10_000),  # a connection that says nothing is closed
 )
 _POLL_INTERVAL_S = 1.0
-_TRANSFER_S = 3.0  # for another manager to take the lead before this one stops
+_TRANSFER_S = 5.0  # for another manager to take the lead before this one stops; its daemon kills it after 10 s
 _GRACE_S = 0.3  # for calls under way when this manager stops
 
 
@@ -167,6 +167,7 @@ class Manager:
         self._metrics_endpoint = metrics_endpoint(settings)
         self._peers = PeerChannels(self._credentials.current)
         self._stopping = asyncio.Event()
+        self._is_retired = False
         self._store = ReplicatedStore()
         self._admission = Admission(settings, self._node, self._credentials.current, self._peers, self._store)
         self._leadership = StoreLeadership(self._store)
@@ -229,6 +230,7 @@ class Manager:
         await asyncio.wait({task, stop}, return_when=asyncio.FIRST_COMPLETED)
         stop.cancel()
         if not task.done():
+            await self._transfer_leadership()  # which may have to wait for a successor, so the work goes on
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
@@ -276,6 +278,7 @@ class Manager:
             disk=MeasuredDisk(disk, self._syncs.add),
             is_revoked=self._store.is_revoked,
             is_demoted=self._store.is_demoted,
+            applying=self._store.mailbox.collecting,
         )
         replica = self._replica = await asyncio.to_thread(make_replica)
         self._store.attach(replica)
@@ -286,7 +289,8 @@ class Manager:
         replica.start()
 
     def _make_door(self, rules: Mapping[str, Rule], again: Recheck) -> Door:
-        steps: list[Step] = [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]
+        pin_images = PinImages(self._store, self._tunnels, self._sessions.is_connected)
+        steps: list[Step] = [MountSurveyor(self._tunnels), pin_images]
         servicers = {
             "Control": ControlRpcs(self._store, steps),
             "Containers": ContainerRpcs(
@@ -385,7 +389,7 @@ class Manager:
             {
                 "bootstrap": Bootstrap(store, self._bootstrap_file).run,
                 "announcement": Announcement(store).run,
-                "planning": PlannerLoop(store, self._plans).run,
+                "planning": PlannerLoop(store, self._plans, sessions.is_connected).run,
                 "assignments": AssignmentNotifier(store, sessions).run,
                 "route probes": self._route_prober.run,
                 "alerts": partial(keep_alerts, store, self._overview),
@@ -471,6 +475,11 @@ class Manager:
             raft_folder.set_aside(self._settings)
 
     async def _transfer_leadership(self) -> None:
+        """Hand over if this manager leads, and seek the leadership no more. Only the first call counts."""
+        if self._replica is None or self._is_retired:
+            return
+        self._is_retired = True
+        self._replica.retire()
         raft = self._store.raft
         if not raft.leads or sum(member.voter for member in raft.members.values()) < 2:
             return

@@ -18,7 +18,7 @@ from tests.data_safety.backup_nodes import BackupNodes
 from tests.data_safety.manager import Manager
 from tests.unit.core.simulated import START_NS
 
-_QUIET_NS = 12 * SECOND_NS  # each loop looks at the state within this time
+_QUIET_NS = 12 * SECOND_NS  # each loop tries again what is due within this time
 
 
 class _SkippingSelector(selectors.SelectSelector):
@@ -46,13 +46,14 @@ class BackupManager(Manager):
     def __init__(self, world, loop):
         super().__init__(world, loop)
         self._servicers += [BackupsRpcs(self._store), BackupRestoresRpcs(self._store)]
-        self._store.follow = self._follow
+        self._store.ring = world.ring
         self._loop = loop
         self._nodes = BackupNodes(world)
         self._loops = []
         self._listed_at = -1
 
     def lead(self):
+        self._store.ring.reset(self._world.snapshot.index)  # the state may be a restored one
         runners = (kind(self._store, self, self._world.target, time.time) for kind in (BackupRunner, RestoreRunner))
         self._loops = [self._loop.create_task(runner.run(self._store.term)) for runner in runners]
 
@@ -74,11 +75,6 @@ class BackupManager(Manager):
         else:
             async for answer in super().call(node_id, method, requests):
                 yield answer
-
-    async def _follow(self, *_):
-        while True:
-            await self._world.next_commit.wait()
-            yield []
 
     def _moves(self):
         yield from super()._moves()

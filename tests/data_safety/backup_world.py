@@ -1,12 +1,13 @@
 """A world with folders and a backup target, and the judge of what `ok` has promised."""
 
-import asyncio
 from dataclasses import dataclass
 
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.objects_pb2 import Node, Restoration
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
+from swarm_manager.core.state import diff
 from swarm_manager.core.state.times import SECOND_NS, timestamp
+from swarm_manager.store.event_log import Batch, EventRing
 from swarm_worker.core import effects, events
 
 from tests.data_safety.host import Files, Host
@@ -114,7 +115,7 @@ class BackupWorld(World):
         self.target = Target()
         self.busy_until_ns = 0  # engines do nothing before
         self.changed_ns = 0
-        self.next_commit = asyncio.Event()
+        self.ring = EventRing()
         self.prepares_folder = False  # a set-up tool makes it on each new machine
         super().__init__()
         self.oracle = BackupOracle(self.target)
@@ -127,9 +128,11 @@ class BackupWorld(World):
 
     def submit(self, entry):
         self.changed_ns = self.now_ns
-        self.next_commit.set()
-        self.next_commit = asyncio.Event()
-        return super().submit(entry)
+        before = self.snapshot
+        outcome = super().submit(entry)
+        after = self.snapshot
+        self.ring.publish([Batch(after.index, self.now_ns, diff.events(before, after, entry), after)])
+        return outcome
 
     def replace_machine(self, name):
         self.hosts[name] = self.new_host(name)

@@ -9,13 +9,12 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock, patch
 
-from swarm_api.dispatcher_pb2 import Assignment
-from swarm_api.objects_pb2 import Network, Node, Task
+from swarm_api.objects_pb2 import Node, Task
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core import planner
 from swarm_manager.core.cluster.liveness import Liveness, Verdict
-from swarm_manager.core.dispatch import assignments
+from swarm_manager.core.dispatch import network_part
 from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.state import diff
 from swarm_manager.core.state.machine import Outcome, apply
@@ -48,6 +47,7 @@ class SimulatedStore(MemoryStore):
         self._machine = machine
         self.clock = ClusterClock(self._now_ns, self._now_ns)
         self.quorum_s = QUORUM_S
+        self.log_bytes = 0
         self.down: set[str] = set()
         self.starting: set[str] = set()
         self.moved_at_s: list[float] = []
@@ -68,6 +68,7 @@ class SimulatedStore(MemoryStore):
             after, outcome = apply(before, before.index + 1, ChangeSet.FromString(payload))
             events = diff.events(before, after, change_set)
         self.restore(after)
+        self.log_bytes += len(payload)
         self.ring.publish([Batch(after.index, 0, events, after, len(payload))])
         for event in events:
             if isinstance(event.new, Node) and after.node_is_gone(event.id):
@@ -120,7 +121,7 @@ def seeded_id(rng: random.Random) -> str:
 @contextlib.contextmanager
 def metered(machine: Machine, rng: random.Random) -> Iterator[None]:
     """Have the leader's code pay for its work, and take its time and ids from the simulation."""
-    real_next, real_judge, real_shared = DispatcherRpcs._next, Liveness.judge, assignments._about_network
+    real_next, real_judge, real_shared = DispatcherRpcs._next, Liveness.judge, network_part._changes
 
     def plan(view: View, *arguments: Any) -> planner.Plan:
         with machine.working("planned task") as work:
@@ -136,9 +137,9 @@ def metered(machine: Machine, rng: random.Random) -> Iterator[None]:
         with machine.working("judged node", len(view.nodes)):
             return real_judge(liveness, view, *arguments)
 
-    def shared(view: View, network: Network) -> Iterator[Assignment]:
+    def shared(*arguments: Any) -> Iterator[object]:
         with machine.working("shared assignment") as work:
-            items = list(real_shared(view, network))
+            items = list(real_shared(*arguments))
             work.units = len(items)
             yield from items
 
@@ -147,6 +148,6 @@ def metered(machine: Machine, rng: random.Random) -> Iterator[None]:
         patch.multiple(planner_loop, plan=plan, time=clock, new_id=lambda: seeded_id(rng)),
         patch.object(DispatcherRpcs, "_next", next_message),
         patch.object(Liveness, "judge", judge),
-        patch.object(assignments, "_about_network", shared),
+        patch.object(network_part, "_changes", shared),
     ):
         yield

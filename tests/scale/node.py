@@ -38,6 +38,7 @@ class SimulatedNode:
         self._session_id, self._sequence = "", 0
         self._has_applied = asyncio.Event()
         self._unreported: dict[str, TaskReport] = {}
+        self.received_bytes = 0
         self.served_by: Leader | None = None
 
     async def run(self, leader: Callable[[], Leader]) -> None:
@@ -74,6 +75,7 @@ class SimulatedNode:
     def _apply(self, serialized: bytes) -> float:
         """Take a message, and return its heartbeat period."""
         self._machine.charge("exchange")
+        self.received_bytes += len(serialized)
         message = SessionMessage.FromString(serialized)
         has_just_booted = not self._session_id  # the first state has its tasks running
         self._session_id, self._sequence = message.session_id, message.sequence

@@ -8,9 +8,9 @@ import asyncio
 import inspect
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager, aclosing
 from functools import cache
 from typing import Any, TypeVar
 
@@ -42,6 +42,7 @@ from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.lookup import find
+from swarm_manager.store.subscriptions import Inputs, Subscription, Topic
 
 from tests.unit.container_logs import LoggingNodes
 from tests.unit.core.simulated import SimulatedCluster
@@ -282,8 +283,13 @@ class ServedCluster:
                 )
         return outcome
 
-    def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
-        return self.core.ring.follow(after, idle_s)
+    def subscribe(self, *topics: Topic, inputs: Inputs | None = None) -> AbstractAsyncContextManager[Subscription]:
+        return self.core.ring.subscribe(*topics, inputs=inputs)
+
+    def follow(
+        self, after: int, idle_s: float | None = None, about: Iterable[Topic] = ()
+    ) -> AsyncIterator[Sequence[Batch]]:
+        return self.core.ring.follow(after, idle_s, about)
 
     def recent(self, within_s: float) -> Sequence[Batch]:
         return self.core.ring.since(0)

@@ -14,6 +14,7 @@ from swarm_manager.control import (
     mounts,
     node_budget_checks,
     protection_checks,
+    quota_checks,
     replica_checks,
     route_checks,
 )
@@ -23,6 +24,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
+    quota_checks.review(view, changes, reply)  # first, because the others take longer for a huge request
     mounts.review(view, changes, reply)
     address_checks.review(view, changes.change_set, reply)
     label_reach.review(view, changes, reply)

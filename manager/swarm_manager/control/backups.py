@@ -1,6 +1,8 @@
 """Lists the backups of volumes and folders, and asks for new ones."""
 
 import time
+from functools import partial
+from hashlib import sha256
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
@@ -53,6 +55,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 from swarm_manager.time_zones import zone_of
 
+_BYTES_AT_ONCE = 2**19  # a series brings all its records into the entry of the log
+
 
 class BackupsRpcs(ServicerBase):
     """Every RPC of backups.proto."""
@@ -96,16 +100,15 @@ class BackupsRpcs(ServicerBase):
 
     async def RunBackups(self, request: RunBackupsRequest) -> RunBackupsResponse:
         """Ask the leader's loop for backups. One that is under way lacks the latest writes, so it is only named."""
-
-        def decide(view: Snapshot, changes: ChangeSetBuilder) -> RunBackupsResponse:
-            if is_rehearsal(view):
-                raise RefusedError(REHEARSAL)
-            reply = RunBackupsResponse()
-            for group in _groups(view, set(map(data_name, request.volumes))):
-                _ask_for(view, changes, group, request, reply)
-            return reply
-
-        return await write(self._store, request, RunBackupsResponse, decide)
+        reply, step = RunBackupsResponse(), copy_of(request)
+        while True:
+            decide = partial(_ask_for_more, request, set(reply.run_ids))
+            asked = await write(self._store, step, RunBackupsResponse, decide)
+            reply.MergeFrom(asked)
+            if request.volumes or not asked.run_ids:
+                return reply
+            if request.request_id:  # a repeated request finds the reply of each step
+                step.request_id = sha256(step.request_id.encode()).hexdigest()
 
     async def CancelBackups(self, request: CancelBackupsRequest) -> CancelBackupsResponse:
         """End work in the state. The leader's loops then cancel its jobs, and let the tasks run again."""
@@ -166,6 +169,25 @@ def _work_named(view: View, name: str) -> set[str]:
         return ids
     remedy = Remedy(action="Look at what is under way.", cli="'swarm-cli backups ls' shows what is")
     raise RefusedError(f"No backup, restore or test of {name[:200]!r} is under way", remedy)
+
+
+def _ask_for_more(
+    request: RunBackupsRequest, done: set[str], view: View, changes: ChangeSetBuilder
+) -> RunBackupsResponse:
+    """Ask for the series that are not `done`. A run of all may take several commits, and each checks all the rest."""
+    if is_rehearsal(view):
+        raise RefusedError(REHEARSAL)
+    reply, size_bytes = RunBackupsResponse(), 0
+    for group in _groups(view, set(map(data_name, request.volumes))):
+        stored = [covered.series for covered in group if covered.series]
+        if any(series.id in done for series in stored):
+            continue
+        if request.volumes or size_bytes < _BYTES_AT_ONCE:
+            _ask_for(view, changes, group, request, reply)
+            size_bytes += sum(series.ByteSize() for series in stored)
+        else:
+            _ask_for(view, ChangeSetBuilder(), group, request, RunBackupsResponse())
+    return reply
 
 
 def _groups(view: View, names: set[str]) -> list[list[Covered]]:

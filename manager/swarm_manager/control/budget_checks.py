@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Iterator
 
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import sees
-from swarm_manager.control.references import members_of
+from swarm_manager.control.references import visible_members
 from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.orchestrate.budget import blocked
 from swarm_manager.core.state.snapshot import View
@@ -37,7 +37,7 @@ def held_updates(view: View, stack: str) -> list[str]:
     """Say which updates in a stack wait for a budget, as far as the caller may see."""
     return [
         f"The update of {name_of(service)} waits. {service.update_status.blocked_by}."
-        for service in filter(sees(view), members_of(view.services.values(), stack))
+        for service in visible_members(view, SERVICE, stack)
         if service.update_status.blocked_by
     ]
 

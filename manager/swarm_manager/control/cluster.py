@@ -13,6 +13,7 @@ from swarm_api.control_pb2 import (
     GetUnlockKeyRequest,
     GetUnlockKeyResponse,
     ManagerInfo,
+    QuotaUsage,
     UnlockRequest,
     UnlockResponse,
     UpdateClusterRequest,
@@ -30,9 +31,10 @@ from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.backup_checks import check_policy
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, refuse_stale, write
-from swarm_manager.core.cluster.image_copies import receivers, reported_shortages, shortage_warning
+from swarm_manager.core.cluster.image_copies import needs_of, receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
+from swarm_manager.core.quotas import quotas_of, state_limit, usage_of
 from swarm_manager.core.rehearsal import (
     is_rehearsal,
 )
@@ -65,6 +67,9 @@ class ClusterRpcs(ServicerBase):
             version=VERSION,
             journal_error=raft.journal_error,
             snapshot_error=raft.snapshot_error,
+            state_bytes=usage_of(view).state_bytes,
+            max_state_bytes=state_limit(view),
+            quotas=_quota_usages(view),
             encrypted_overlays=view.cluster.spec.encrypted_overlays if view.cluster is not None else None,
             warnings=[
                 *cluster_warnings(view, health(raft), time.time_ns(), self._store.clock.problems),
@@ -74,7 +79,7 @@ class ClusterRpcs(ServicerBase):
         if view.cluster is not None:
             info.cluster_id = view.cluster.id
             info.cluster_name = view.cluster.spec.annotations.name
-        for shortage in reported_shortages(view, visible(view, SERVICE)):
+        for shortage in reported_shortages(view, needs_of(visible(view, SERVICE))):
             info.warnings.append(shortage_warning(view, shortage))
             if any(receivers(view, shortage)):
                 info.services_awaiting_spare.extend(sorted(shortage.service_ids))
@@ -153,6 +158,15 @@ class ClusterRpcs(ServicerBase):
     async def Unlock(self, request: UnlockRequest) -> UnlockResponse:
         """Refused: a locked manager does not run this service yet, but that of autolock.py."""
         raise RefusedError("This manager is not locked.")
+
+
+def _quota_usages(view: View) -> list[QuotaUsage]:
+    usages = []
+    for quota in sorted(quotas_of(view), key=lambda quota: quota.namespace):
+        usage = usage_of(view, quota.namespace)
+        usage = usage._replace(memory_bytes=min(usage.memory_bytes, 2**64 - 1))  # absurd limits may add up to more
+        usages.append(QuotaUsage(quota=quota, **usage._asdict()))
+    return usages
 
 
 def _refuse_old_nodes(view: View, raft: RaftView) -> None:

@@ -80,7 +80,8 @@ class ContainerReadRpcs(ServicerBase):
             return
         first, latest = describe(view, owner), describe(view, owner)
         yield first
-        contact, commits = LeaderContact(self._store), self._store.follow(view.index, idle_s=POLL_INTERVAL_S)
+        contact = LeaderContact(self._store)
+        commits = self._store.follow(view.index, POLL_INTERVAL_S, about=[owner.id])  # the polls find any obstacle
         unhindered_s = time.monotonic()
         while not _is_met(view, request.until, first, latest):
             if not (hindrance := _hindrance(view, request.until, latest)):

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import math
 import time
+from collections.abc import Iterable
 
 from swarm_api.control_pb2 import WaitDrainedRequest, WaitServicesRequest
 
@@ -10,9 +12,11 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
 from swarm_manager.errors import TooOldError
 from swarm_manager.store.interface import Store
+from swarm_manager.store.subscriptions import Topic
 
 _MAX_WAIT_S = 25.0  # a follower waits 30 s for the leader's answer
 _MIN_PAUSE_S = 0.02  # one look for a burst of commits
+_OTHER_NEWS_S = 0.5
 _PAUSE_FACTOR = 10  # a wait for a huge service takes at most a tenth of the leader's time
 
 
@@ -22,9 +26,17 @@ def deadline_of(request: WaitDrainedRequest | WaitServicesRequest) -> float:
     return time.monotonic() + min(asked_s, _MAX_WAIT_S)
 
 
-async def wait_for_news(store: Store, view: View, began: float, deadline: float, idle_s: float | None = None) -> None:
-    """Pause after a look at `view` that `began` then, and wait for a commit, `idle_s` or the deadline."""
+async def wait_for_news(
+    store: Store, view: View, about: Iterable[Topic], began: float, deadline: float, *, idle_s: float = math.inf
+) -> None:
+    """Pause after a look at `view` that `began` then, and wait for a commit `about` these, `idle_s` or the deadline.
+
+    Any other commit ends the wait a little later: a verdict may depend on anything in the state.
+    """
     now = time.monotonic()
     await asyncio.sleep(min(max(_MIN_PAUSE_S, _PAUSE_FACTOR * (now - began)), deadline - now))
-    with contextlib.suppress(TooOldError):  # then there have been many
-        await anext(store.follow(view.index, idle_s=idle_s or max(deadline - time.monotonic(), 0)))
+    with contextlib.suppress(TimeoutError, TooOldError):  # too old: there have been many
+        async with asyncio.timeout(min(idle_s, deadline - time.monotonic())):
+            async for commits in store.follow(view.index, _OTHER_NEWS_S, about):
+                if commits:
+                    return

@@ -7,14 +7,12 @@ from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, Updat
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
 from swarm_api.namespaces import is_in
-from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control.permitted import visible
-from swarm_manager.control.references import members_of
+from swarm_manager.control.references import visible_members
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.container_folders import FolderError, place_container
@@ -36,7 +34,8 @@ from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import copy_on
 from swarm_manager.core.schedule.folder_ties import untie
-from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
+from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -58,7 +57,8 @@ class MountReview:
         """Without a `survey`, folders keep the places that they have."""
         self._before, self._survey = before, survey
         self._findings = Findings()
-        self._latest = latest_mounts(before)
+        self._had = _services_of_stack(before, request.name)
+        self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
         request = with_kept_files(before, request, self._latest, self._findings) if keeps_files else request
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
@@ -70,7 +70,7 @@ class MountReview:
         containers = {name_of(service): service.spec.task.container for service in services}
         findings.objections += data_left_behind(self._before, self._leaving(), containers)
         note_orphaned_volumes(self._before, request.name, services, request.keep_services, findings)
-        members = members_of(visible(self._before, SERVICE), request.name)
+        members = visible_members(self._before, SERVICE, request.name)
         findings.objections += second_writers(self._before, request, members)
         return MountTerms(
             survey=self._survey,
@@ -84,14 +84,8 @@ class MountReview:
 
     def _leaving(self) -> dict[str, ContainerSpec]:
         """Return the services that the stack has, or had when it was removed, and that the file lacks."""
-        before, request = self._before, self.request
-        if before.named(STACK, request.name) is not None:
-            names = set(map(name_of, members_of(before.services.values(), request.name)))
-        else:
-            own = (v for v in before.volumes.values() if v.spec.annotations.labels.get(STACK_LABEL) == request.name)
-            users = {user.partition("/")[0] for volume in own for data in volume.data for user in data.users}
-            names = {name for name in users if is_in(request.name, name)}
-        names -= {*request.keep_services, *(spec.annotations.name for spec in request.services)}
+        request = self.request
+        names = self._had - {*request.keep_services, *(spec.annotations.name for spec in request.services)}
         return {name: self._latest[name] for name in names if name in self._latest}
 
     def _arriving(self, services: Sequence[Service]) -> dict[str, ContainerSpec]:
@@ -102,8 +96,17 @@ class MountReview:
 
     def _records(self, after: View, services: Sequence[Service]) -> dict[str, Volume]:
         names = set(map(name_of, services))
-        records = {name_of(volume): volume for volume in after.volumes.values() if not names.isdisjoint(volume.left_by)}
+        records = {name_of(volume): volume for volume in volumes_left_by(after, names)}
         return records | inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
+
+
+def _services_of_stack(view: View, stack: str) -> set[str]:
+    """Name the services that the stack has. If it was removed, its volumes tell which it had."""
+    if view.named(STACK, stack) is not None:
+        return set(map(name_of, members_of(view, SERVICE, stack)))
+    own = members_of(view, VOLUME, stack)
+    users = {user.partition("/")[0] for volume in own for data in volume.data for user in data.users}
+    return {name for name in users if is_in(stack, name)}
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:

@@ -48,7 +48,7 @@ class NetworkWaitRpcs(PreparingServicer):
             view = self._store.snapshot
             if all(network.subnet for network in filter(None, map(view.networks.get, network_ids))):
                 return
-            await wait_for_news(self._store, view, began, deadline)
+            await wait_for_news(self._store, view, network_ids, began, deadline)
 
     def _max_lag_s(self, node_id: str) -> float:
         return 0.0 if self._store.snapshot.node_is_gone(node_id) else MAX_LAG_S

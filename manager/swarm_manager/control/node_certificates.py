@@ -3,6 +3,7 @@
 The private key of the CA is in the replicated state, so any leader can sign.
 """
 
+import asyncio
 from collections.abc import Callable
 from functools import cached_property
 
@@ -13,6 +14,7 @@ from swarm_api.ca_pb2 import (
     RenewNodeCertificateRequest,
 )
 from swarm_api.ids import new_id
+from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Cluster, Node, NodeDescription
 from swarm_api.security.identity import (
     JOINER_MANAGER,
@@ -34,7 +36,7 @@ from swarm_manager.core.rehearsal import (
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.core.state.times import timestamp
+from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.budget import Buckets
@@ -44,6 +46,8 @@ from swarm_manager.store.interface import RaftView
 from swarm_manager.store.managers import cluster_of, effective_role, peers
 
 _MAX_SILENT = 250  # nodes that joined and never reported: a machine reports within seconds
+_FIRST_REPORT_S = 20.0  # for so long, further joins wait for that report instead of being refused
+_JOINS_AT_ONCE = 16
 _AUDITED_RENEWALS, _AUDITED_RENEWALS_PER_S = 10, 1 / 3600  # of one node, which must not push out other records
 
 
@@ -75,7 +79,27 @@ class NodeCertificateRpcs(ServicerBase):
             changes.create(node)
             return answer
 
-        return await write(self._store, request, IssueNodeCertificateResponse, decide)
+        async with self._joining:
+            await self._wait_for_room()
+            return await write(self._store, request, IssueNodeCertificateResponse, decide)
+
+    async def _wait_for_room(self) -> None:
+        """Keep a crowd of machines below the limit of silent nodes, for as long as the earlier ones may yet report."""
+        async with self._first_in_line, self._store.subscribe(NODE) as changes:
+            while len(silent := self._store.snapshot.unreported) > _MAX_SILENT - _JOINS_AT_ONCE:
+                latest_ns = max(ns(node.status.since) for node in silent.values())
+                left_s = _FIRST_REPORT_S - (self._store.clock.read().now_ns - latest_ns) / SECOND_NS
+                if left_s <= 0:
+                    return
+                await changes.wait(left_s)
+
+    @cached_property
+    def _joining(self) -> asyncio.Semaphore:
+        return asyncio.Semaphore(_JOINS_AT_ONCE)
+
+    @cached_property
+    def _first_in_line(self) -> asyncio.Lock:
+        return asyncio.Lock()
 
     async def RenewNodeCertificate(self, request: RenewNodeCertificateRequest) -> IssueNodeCertificateResponse:
         """Renew a node's certificate, with the role that the node has now."""
@@ -158,7 +182,7 @@ def _proven_node(request: ReissueNodeCertificateRequest, view: View) -> str:
 
 def _refuse_many_silent(view: View) -> None:
     """Raise RefusedError when a thief of a join token seems to make nodes of machines that do not exist."""
-    silent = sum(node.status.state == NodeState.NODE_STATE_UNKNOWN for node in view.nodes.values())
+    silent = len(view.unreported)
     if silent >= _MAX_SILENT:
         raise RefusedError(
             f"{silent} machines have joined and never reported, so no other can join:",

@@ -9,7 +9,7 @@ from swarm_api.control_pb2 import (
     WaitDrainedRequest,
     WaitDrainedResponse,
 )
-from swarm_api.kinds import NODE
+from swarm_api.kinds import NODE, TASK
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
@@ -64,7 +64,7 @@ class NodeChangeRpcs(ServicerBase):
             is_news = response.verdict != response.VERDICT_WAITING or response.reason != request.seen_reason
             if is_news or time.monotonic() >= deadline:
                 return response
-            await wait_for_news(self._store, view, began, deadline)
+            await wait_for_news(self._store, view, (NODE, TASK), began, deadline)
 
 
 def _quorum_warnings(view: View, raft: RaftView, changes: NodeChanges) -> list[str]:

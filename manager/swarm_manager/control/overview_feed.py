@@ -15,10 +15,10 @@ from swarm_manager.core.overview.difference import Difference, difference
 from swarm_manager.core.overview.managers import Managers
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.times import SECOND_NS
-from swarm_manager.errors import TooOldError
 from swarm_manager.store.cluster_clock import STEP_NS
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import health
+from swarm_manager.store.subscriptions import Subscription
 from swarm_manager.time_zones import zone_of
 
 STALE_AFTER_NS = 5 * SECOND_NS  # without a leader; an election takes less
@@ -71,10 +71,10 @@ class OverviewFeed:
         return self._latest.new
 
     async def picture_after(self, earlier: Picture) -> Picture:
-        """Return the picture of the present, for a reader that asks too seldom to keep pictures coming."""
-        if self._latest is not None:
-            earlier = self._latest.new
-        moment = self._moment(earlier.moment.wall_ahead_ns)
+        """Return a picture of the present problems, for a reader that asks too seldom to keep pictures coming."""
+        if self._latest is not None and self._task is not None and not self._task.done():
+            return self._latest.new  # it is one pause old at most
+        moment = self._moment(earlier.moment.wall_ahead_ns)._replace(is_watched=False)
         return earlier if earlier.holds_at(moment) else await asyncio.to_thread(next_picture, earlier, moment)
 
     def between(self, old: Picture, new: Picture) -> Difference:
@@ -83,11 +83,15 @@ class OverviewFeed:
         return latest if latest is not None and latest.old is old and latest.new is new else difference(old, new)
 
     async def _run(self) -> None:
+        async with self._store.subscribe() as commits:
+            await self._make_pictures(commits)
+
+    async def _make_pictures(self, commits: Subscription) -> None:
         picture = Picture()
         while True:
             moment = self._moment(picture.moment.wall_ahead_ns)
             if picture.holds_at(moment):
-                await self._wait_for_commit(moment.view.index)
+                await commits.wait(_POLL_INTERVAL_S)
                 continue
             is_first = self._latest is None
             self._latest, cost_s = await asyncio.to_thread(_advance, picture, moment)
@@ -95,12 +99,6 @@ class OverviewFeed:
             self._wake_all()
             pause_s = 0.0 if is_first else min(_PAUSE_PER_COST * cost_s, _LONGEST_PAUSE_S)
             await asyncio.sleep(max(pause_s, _BATCH_WINDOW_S))
-
-    async def _wait_for_commit(self, index: int) -> None:
-        try:
-            await anext(self._store.follow(index, _POLL_INTERVAL_S))
-        except TooOldError:  # the state has jumped
-            await asyncio.sleep(_BATCH_WINDOW_S)
 
     def _moment(self, wall_ahead_ns: int) -> Moment:
         """Read the present. The wall clock counts as being so far ahead, unless it was set since."""

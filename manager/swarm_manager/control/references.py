@@ -3,8 +3,7 @@
 from collections.abc import Container, Iterable, Iterator
 from typing import Any
 
-from swarm_api.kinds import SECRET, Kind, O, Stored, is_leaving, kind_of, name_of
-from swarm_api.naming import STACK_LABEL
+from swarm_api.kinds import SECRET, SERVICE, Kind, O, Stored, kind_of, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
@@ -14,6 +13,8 @@ from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.routes.declared import secret_names
+from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, data_references
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
@@ -61,15 +62,25 @@ def with_names(view: View, spec: ServiceSpec) -> ServiceSpec:
     return named
 
 
-def members_of(objects: Iterable[Any], stack: str) -> list[Any]:
-    """The objects that belong to a stack and were not removed, by name."""
-    own = (obj for obj in objects if obj.spec.annotations.labels.get(STACK_LABEL) == stack and not is_leaving(obj))
-    return sorted(own, key=name_of)
+def _mentioned_by(service: Service) -> Iterator[str]:
+    """Yield the ids of what the service uses, and the names of its routes' secrets."""
+    yield from secret_names(service.spec.routes)
+    for spec in specs_in_use(service):
+        yield from references(spec.task)
+
+
+_users = Lookup(SERVICE, _mentioned_by)
+
+
+def visible_members(view: View, kind: Kind[O], stack: str) -> list[O]:
+    """Return those of a stack's members that the caller may see."""
+    return list(filter(sees(view), members_of(view, kind, stack)))
 
 
 def users_of(view: View, object_id: str) -> list[Service]:
     """The services whose next tasks may need this network, secret or config; without those that were removed."""
-    present = (service for service in view.services.values() if not service.pending_delete)
+    keys = [object_id, name_of(view.secrets[object_id])] if object_id in view.secrets else [object_id]
+    present = (service for service in _users.find(view, *keys) if not service.pending_delete)
     return [service for service in present if object_id in _needed_by(view, service)]
 
 

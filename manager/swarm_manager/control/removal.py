@@ -1,6 +1,6 @@
 """Removes stacks, and deletes volumes with their data.  Each request is one commit, and the leader does the rest."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from swarm_api.control_pb2 import (
@@ -10,18 +10,19 @@ from swarm_api.control_pb2 import (
     RemoveStackResponse,
     StackChange,
 )
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, VOLUME, Stored, kind_of, name_of
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, VOLUME, Kind, Stored, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
-from swarm_manager.control.permitted import described, find, require, visible
+from swarm_manager.control.permitted import described, find, require, sees, visible
 from swarm_manager.control.pruning import refuse_needed_volume
-from swarm_manager.control.references import members_of, users_of
+from swarm_manager.control.references import users_of, visible_members
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
 from swarm_manager.control.writes import rehearse, write
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -72,9 +73,11 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     stack = view.named(STACK, request.id) if request.as_project else find(view, STACK, request.id)
     name = request.id if stack is None else name_of(stack)
     require(view, ["remove"], STACK.noun, name)
-    hidden = set(map(name_of, view.services.values())) - set(map(name_of, visible(view, SERVICE)))
+    # Other services matter only because they keep the volumes that they mount.
+    services = list(view.services.values()) if request.remove_volumes else members_of(view, SERVICE, name)
+    hidden = set(map(name_of, services)) - set(map(name_of, filter(sees(view), services)))
     try:
-        removal = StackRemoval(request, name, view.services.values(), hidden)
+        removal = StackRemoval(request, name, services, hidden)
     except ValueError as error:
         raise NotFoundError(str(error)) from None
     response = RemoveStackResponse(warnings=removal.warnings(), was_missing=stack is None)
@@ -101,13 +104,13 @@ def _remove_members(
 ) -> list[StackChange]:
     names = removal.removed
 
-    def unused(objects: Iterable[Any]) -> list[Any]:
-        members = members_of(objects, stack)
+    def unused(kind: Kind[Any]) -> list[Any]:
+        members = members_of(view, kind, stack)
         return [obj for obj in members if all(name_of(user) in names for user in users_of(view, obj.id))]
 
-    services = [service for service in members_of(view.services.values(), stack) if name_of(service) in names]
-    networks = unused(view.networks.values())
-    data_objects = [*unused(view.secrets.values()), *unused(view.configs.values())]
+    services = [service for service in members_of(view, SERVICE, stack) if name_of(service) in names]
+    networks = unused(NETWORK)
+    data_objects = [*unused(SECRET), *unused(CONFIG)]
     for obj in (*services, *networks):
         removed = leaving(obj)
         if isinstance(removed, Service):
@@ -123,7 +126,7 @@ def _remove_members(
 def _used_by_others(view: View, stack: str) -> Iterator[StackChange]:
     """List what outlives a stack because a service outside it uses it."""
     for kind in (NETWORK, SECRET, CONFIG):
-        for obj in members_of(visible(view, kind), stack):
+        for obj in visible_members(view, kind, stack):
             others = (user for user in users_of(view, obj.id) if user.spec.annotations.labels.get(STACK_LABEL) != stack)
             if names := sorted({described(view, user) for user in others}):
                 yield _kept(obj, f"used by {first_few(names)}")

@@ -125,8 +125,9 @@ def _hosts_of_services(view: View) -> set[tuple[str, str]]:
 def _refuse_guarding_others(before: View, after: View) -> None:
     """Anyone who takes the name of an authentication service or its middleware decides who enters its routes."""
     is_allowed = may_change(before)
+    old_routes = route_table(before).routes
     for route in route_table(after).routes.values():
-        old = route_table(before).routes.get(route.id)
+        old = old_routes.get(route.id)
         if old is None or old.auth_service_id == route.auth_service_id or _has_chosen(after, old, route):
             continue
         owners = (before.services[key] for key in (old.service_id, old.auth_service_id) if key)
@@ -148,8 +149,9 @@ def _has_chosen(after: View, old: EffectiveRoute, new: EffectiveRoute) -> bool:
 
 def _refuse_stand_ins(before: View, after: View) -> None:
     """The removal of an authentication service must not leave its routes to a namesake in another stack."""
+    old_routes = route_table(before).routes
     for route in route_table(after).routes.values():
-        old = route_table(before).routes.get(route.id)
+        old = old_routes.get(route.id)
         if old is None or not (old.auth_service_id and route.auth_service_id):
             continue
         asked, stand_in = before.services[old.auth_service_id], after.services[route.auth_service_id]

@@ -69,8 +69,11 @@ def _about_takeovers(before: View, after: View) -> Iterator[str]:
 
 
 def _about_new_twins(before: View, after: View, written_ids: set[str]) -> Iterator[str]:
+    if route_table(after) is route_table(before):
+        return
+    old_routes = route_table(before).routes
     for route in route_table(after).routes.values():
-        old = route_table(before).routes.get(route.id)
+        old = old_routes.get(route.id)
         if old is None or old == route or route.service_id in written_ids or not (twin := twin_of(after, route)):
             continue
         if twin != twin_of(before, old):

@@ -19,6 +19,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.backup_checks import check_policy
 from swarm_manager.control.permitted import namespace_to_allow, sees
 from swarm_manager.control.port_checks import refuse_taken_ports
+from swarm_manager.control.quota_checks import take_default_memory
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
 from swarm_manager.control.volumes import take_volume_options
 from swarm_manager.control.writes import check_spec
@@ -38,7 +39,12 @@ _UPDATED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_
 
 
 def resolve_spec(
-    view: View, spec: ServiceSpec, existing: Service | None = None, *, of_container: bool = False
+    view: View,
+    spec: ServiceSpec,
+    existing: Service | None = None,
+    *,
+    of_container: bool = False,
+    is_rollback: bool = False,
 ) -> ServiceSpec:
     """The spec as it is stored: with the ids of the networks, secrets and configs that it names.
 
@@ -57,6 +63,8 @@ def resolve_spec(
     _resolve_references(view, resolved, existing)
     _resolve_routes(view, resolved, existing)
     take_volume_options(view, resolved)
+    if not is_rollback:
+        take_default_memory(view, resolved, existing)
     _refuse_too_many_copies(resolved)
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)

@@ -1,5 +1,6 @@
 """Waiting for the verdicts on services: one call that answers when there is something to say."""
 
+import math
 import time
 from hashlib import sha256
 
@@ -39,7 +40,9 @@ class ServiceWaitRpcs(ServicerBase):
             if time.monotonic() >= deadline or _is_answer(request, response):
                 return response
             is_settling = any(found.settling or found.without_data for found in response.progress.values())
-            await wait_for_news(self._store, view, began, deadline, _SETTLING_INTERVAL_S if is_settling else None)
+            idle_s = _SETTLING_INTERVAL_S if is_settling else math.inf
+            ids = {*request.services, *(service.id for service in response.services.values())}
+            await wait_for_news(self._store, view, ids, began, deadline, idle_s=idle_s)
             view = await self._view()
 
 

@@ -131,7 +131,8 @@ class ServiceRpcs(PreparingServicer):
                     changed = past_budget(snapshot, changed, at)
             elif request.rollback:
                 changed = rolled_back(service, request.rollback_to, at)
-                changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service))
+                changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service, is_rollback=True))
+                changes.is_rollback = True
                 if changed.spec == service.spec:
                     return UpdateServiceResponse(service=service)
             else:
@@ -193,9 +194,9 @@ def _new_acyclic_service(view: View, spec: ServiceSpec) -> Service:
     return service
 
 
-def new_service(view: View, spec: ServiceSpec) -> Service:
+def new_service(view: View, spec: ServiceSpec, *, is_rollback: bool = False) -> Service:
     """The service of this spec, if it can be created in the present state; the caller refuses cycles."""
-    return Service(id=new_id(), spec=resolve_spec(view, spec), spec_changed_by=caller_name())
+    return Service(id=new_id(), spec=resolve_spec(view, spec, is_rollback=is_rollback), spec_changed_by=caller_name())
 
 
 def _refuse_stale(service: Service, decided_on: int) -> None:

@@ -14,10 +14,11 @@ Theory of operation
 
 import zlib
 from collections.abc import Collection, Sequence
+from typing import Any
 
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
-from swarm_api.kinds import NETWORK, name_of
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part_names
@@ -25,10 +26,11 @@ from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
 from swarm_api.text.enums import label
 
-from swarm_manager.control.references import members_of, with_names
+from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED, judged, last_that_worked
 from swarm_manager.core.orchestrate.stack_outcome import request_of as request_of
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -133,20 +135,21 @@ def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
 
 
 def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> StackRevision:
-    services = [one for one in members_of(view.services.values(), name_of(stack)) if not one.spec.task.one_off]
+    services = [one for one in members_of(view, SERVICE, name_of(stack)) if not one.spec.task.one_off]
     request = DeployStackRequest(
         name=name_of(stack),
         source=stack.source,
         used_variables=stack.variables,
         prune=True,
-        networks=map(effective, members_of(view.networks.values(), name_of(stack))),
+        networks=map(effective, members_of(view, NETWORK, name_of(stack))),
         services=(with_names(view, service.spec) for service in services),
         keep_replicas=(name for name in map(name_of, services) if name in keep_replicas),
     )
     for spec in request.services:
         start(spec)  # as every deploy does
-    configs = (config for config in view.configs.values() if not is_part(config.spec))  # a part's name says all
-    data_objects = members_of((*view.secrets.values(), *configs), name_of(stack))
+    # A part's name says all.
+    configs = (config for config in members_of(view, CONFIG, name_of(stack)) if not is_part(config.spec))
+    data_objects: list[Any] = sorted((*members_of(view, SECRET, name_of(stack)), *configs), key=name_of)
     return StackRevision(
         request=zlib.compress(request.SerializeToString()),
         data_ids=(one.id for one in data_objects if not one.replaced_by),

@@ -1,6 +1,7 @@
 """What a stack keeps and hands out so that its compose file can be edited (`swarm_api.compose.edits`)."""
 
 import re
+from typing import Any
 
 from swarm_api.compose import DEPLOYED_ENV
 from swarm_api.control_pb2 import DeployStackRequest, GetRequest, GetStackSourceResponse
@@ -10,9 +11,10 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.specs_pb2 import SecretSpec
 
-from swarm_manager.control.permitted import find, require, sees, visible
-from swarm_manager.control.references import members_of
+from swarm_manager.control.permitted import find, require, sees
+from swarm_manager.control.references import visible_members
 from swarm_manager.control.stack_history import deployed_version
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, VersionConflictError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -42,8 +44,8 @@ def deployed_stack(view: View, name: str) -> DeployStackRequest:
     if stack is None:
         return DeployStackRequest()
     _require_sight(view, stack)
-    services = [service.spec for service in members_of(visible(view, SERVICE), name)]
-    configs = [config.spec for config in members_of(visible(view, CONFIG), name) if not config.replaced_by]
+    services = [service.spec for service in visible_members(view, SERVICE, name)]
+    configs = [config.spec for config in visible_members(view, CONFIG, name) if not config.replaced_by]
     mounted_parts = part_names(services)
     return DeployStackRequest(
         name=name,
@@ -51,14 +53,14 @@ def deployed_stack(view: View, name: str) -> DeployStackRequest:
         used_variables=stack.variables,
         services=services,
         configs=(spec for spec in configs if not is_part(spec) or spec.annotations.name in mounted_parts),
-        secrets=(SecretSpec(annotations=secret.spec.annotations) for secret in members_of(visible(view, SECRET), name)),
+        secrets=(SecretSpec(annotations=secret.spec.annotations) for secret in visible_members(view, SECRET, name)),
     )
 
 
 def record_variables(view: View, stack: Stack, request: DeployStackRequest) -> None:
     """Store the request's variables in the stack.  The services that a deploy leaves alone keep theirs."""
     values, unset = dict(request.used_variables.values), set(request.used_variables.unset)
-    left_alone = set(request.keep_services).intersection(map(name_of, members_of(view.services.values(), request.name)))
+    left_alone = set(request.keep_services).intersection(map(name_of, members_of(view, SERVICE, request.name)))
     if left_alone and request.HasField("used_variables"):
         values = {**stack.variables.values, **values}
         unset = set(stack.variables.unset) - values.keys()  # what is unset only now may have a value in the others
@@ -80,7 +82,8 @@ def refuse_outdated_plan(view: View, request: DeployStackRequest) -> None:
 
 def _require_sight(view: View, stack: Stack) -> None:
     """Refuse a caller to whom an edit would show the contents of hidden objects."""
-    members = members_of((*view.services.values(), *view.configs.values()), name_of(stack))
+    members: list[Any] = [*members_of(view, SERVICE, name_of(stack)), *members_of(view, CONFIG, name_of(stack))]
+    members.sort(key=name_of)
     if not all(map(sees(view), (stack, *members))):
         raise DeniedError(
             f"To edit the stack {name_of(stack)}, you must be allowed to see it with all its services and configs; "

@@ -41,9 +41,9 @@ from swarm_manager.control.data_objects import new_data_object, require_comparis
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
-from swarm_manager.control.permitted import find, sees, select, visible
+from swarm_manager.control.permitted import find, sees, select
 from swarm_manager.control.preparation import PreparingServicer
-from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
+from swarm_manager.control.references import references, refuse_in_use, users_of, visible_members
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_spec
@@ -61,6 +61,7 @@ from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
@@ -81,7 +82,7 @@ class StackRpcs(PreparingServicer):
         """All stacks, and how many services each has."""
         view = await self._view(stale=request.stale)
         chosen = select(view, view.stacks.values(), request.filter)
-        counts = [len(members_of(visible(view, SERVICE), stack.annotations.name)) for stack in chosen]
+        counts = [len(visible_members(view, SERVICE, stack.annotations.name)) for stack in chosen]
         summaries = [StackSummary(stack=redacted(stack), services=n) for stack, n in zip(chosen, counts, strict=True)]
         return ListStacksResponse(stacks=summaries, version=view.index)
 
@@ -125,6 +126,7 @@ class StackRpcs(PreparingServicer):
             restoring = stack_history.restoring(snapshot, revision)
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
+            changes.is_rollback = True
             response = Deployment(snapshot, changes, restoring, revision.number).run()
             response.warnings.extend(warnings)
             if request.dry_run:
@@ -189,7 +191,7 @@ class Deployment:
             self._prune()
         for old in replaced:
             self._remove_network(old)
-        members = members_of(self._txn.services.values(), request.name)  # only now all are as they will be
+        members = members_of(self._txn, SERVICE, request.name)  # only now all are as they will be
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
         self._pair_releases()
@@ -242,7 +244,7 @@ class Deployment:
         request = self._request
         specs = list(map(self._labelled, request.services))
         if request.skip_absent_dependencies:
-            skip_absent_dependencies(specs, map(name_of, members_of(self._before.services.values(), request.name)))
+            skip_absent_dependencies(specs, map(name_of, members_of(self._before, SERVICE, request.name)))
         return specs
 
     def _labelled(self, spec: Any) -> Any:
@@ -269,7 +271,7 @@ class Deployment:
         """Free the subnets that pass from networks that the request lacks to those that it has; the former."""
         request, replaced = self._request, []
         named = {spec.annotations.name for spec in request.networks}
-        for old in members_of(visible(self._txn, NETWORK), request.name):
+        for old in visible_members(self._txn, NETWORK, request.name):
             if name_of(old) in named or not any(wants_subnet_of(spec, old) for spec in request.networks):
                 continue
             if not request.prune:
@@ -288,7 +290,7 @@ class Deployment:
         return replaced
 
     def _remove_network(self, network: Network) -> None:
-        canaries = filter(is_held_back, members_of(self._txn.services.values(), self._request.name))
+        canaries = filter(is_held_back, members_of(self._txn, SERVICE, self._request.name))
         staying = [one for one in canaries if network.id in references(one.canary.stable.task)]
         remedy = "its subnet passes to another network only when all leave it at once, without a canary"
         users = (user for user in users_of(self._txn, network.id) if network.id in references(user.spec.task))
@@ -341,7 +343,7 @@ class Deployment:
     def _release_ports(self) -> None:
         """Free the ports that the stack's services give up, so that others of the request can have them."""
         wanted = {spec.annotations.name: set(map(port_key, spec.endpoint.ports)) for spec in self._request.services}
-        for service in members_of(self._txn.services.values(), self._request.name):
+        for service in members_of(self._txn, SERVICE, self._request.name):
             kept = wanted.get(service.spec.annotations.name)
             if kept is None and (not self._request.prune or name_of(service) in self._request.keep_services):
                 continue
@@ -354,7 +356,7 @@ class Deployment:
         found = self._existing(SERVICE, spec.annotations.name)
         existing = None if found is None else self._before.services.get(found.id)
         if found is None or existing is None:
-            self._create(new_service(self._txn, spec))
+            self._create(new_service(self._txn, spec, is_rollback=bool(self._restores)))
             return
         stays_replicated = existing.spec.HasField("replicated") and mode_of(spec) == "replicated"
         if spec.annotations.name in self._request.keep_replicas and stays_replicated:
@@ -362,7 +364,7 @@ class Deployment:
             spec.replicated.replicas = had.replicas or had.stopped_replicas or spec.replicated.replicas
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
-        changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing))
+        changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores)))
         if changed is existing:
             self._note(existing, StackChange.ACTION_UNCHANGED)
             return
@@ -401,7 +403,7 @@ class Deployment:
                 self._changes.update(changed)
 
     def _prune(self) -> None:
-        for service in orphans_of(self._request, members_of(self._txn.services.values(), self._request.name)):
+        for service in orphans_of(self._request, members_of(self._txn, SERVICE, self._request.name)):
             self._followers.pop(service.id, None)
             removed = leaving(self._before.services[service.id])
             self._changes.update(removed)

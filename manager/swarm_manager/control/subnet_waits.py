@@ -32,7 +32,7 @@ async def wait_for_removed_subnet(store: Store, new: Callable[[View], Network]) 
             view = store.snapshot
             if not _waits_for_removal(view, new(view)):
                 return
-            await wait_for_news(store, view, began, deadline)
+            await wait_for_news(store, view, [NETWORK], began, deadline)
 
 
 def refuse_without_subnet(view: View, network: Network) -> None:

@@ -57,6 +57,7 @@ class Turns:
         self._entrance = asyncio.Lock()
         self._running = dict.fromkeys(Mode, 0)
         self._one_ended = asyncio.Event()
+        self._reserved = 0.0  # the shares of all writes since none was running
 
     @contextlib.asynccontextmanager
     async def take(self, mode: Mode) -> AsyncIterator[Turn]:
@@ -65,6 +66,8 @@ class Turns:
             while self._excludes(mode):
                 self._one_ended.clear()
                 await self._one_ended.wait()
+        if not any(self._running.values()):
+            self._reserved = 0.0
         turn = Turn(mode)
         self._running[mode] += 1
         try:
@@ -83,6 +86,16 @@ class Turns:
             turn.mode = mode
         self._running[turn.mode] += 1
         return turn.mode is mode
+
+    def reserve(self, share_of_room: float) -> bool:
+        """Reserve a share of the room below the quotas; False: the write must be decided alone.
+
+        A decision does not see the writes that are being committed. They all fit if their shares add up to at most 1.
+        """
+        if self._reserved + share_of_room > 1:
+            return False
+        self._reserved += share_of_room
+        return True
 
     def _excludes(self, mode: Mode) -> bool:
         return any(self._running[other] for other in _EXCLUDES[mode])

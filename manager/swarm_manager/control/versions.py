@@ -14,11 +14,11 @@ Theory of operation
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.ids import new_id
-from swarm_api.kinds import kind_of
+from swarm_api.kinds import CONFIG, SECRET, kind_of, name_of
 from swarm_api.naming import VERSION_SEPARATOR
 from swarm_api.objects_pb2 import Config, Secret, Service
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
@@ -26,6 +26,7 @@ from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 from swarm_manager.control.references import users_of
 from swarm_manager.control.service_updates import with_spec
 from swarm_manager.control.writes import check_spec
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -88,11 +89,19 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
     return DataUpdate(current, replaced, users)
 
 
+def _former_names(obj: Any) -> list[str]:
+    return [name_of(obj).rpartition(VERSION_SEPARATOR)[0]] if obj.replaced_by else []
+
+
+_old_versions: dict[int, Lookup[Any]] = {
+    SECRET.number: Lookup(SECRET, _former_names),
+    CONFIG.number: Lookup(CONFIG, _former_names),
+}
+
+
 def versions_of(view: View, current: Secret | Config) -> list[Secret | Config]:
     """The old versions that are kept under a name."""
-    prefix = f"{current.spec.annotations.name}{VERSION_SEPARATOR}"
-    objects = view.secrets if isinstance(current, Secret) else view.configs
-    return [old for old in objects.values() if old.replaced_by and old.spec.annotations.name.startswith(prefix)]
+    return _old_versions[kind_of(current).number].find(view, name_of(current))
 
 
 def _containers(view: View) -> Iterator[ContainerSpec]:

@@ -49,7 +49,8 @@ class WatchRpcs(ServicerBase):
         contact = LeaderContact(self._store)
         sent = reached = start
         sent_at = time.monotonic()
-        async for fresh in self._store.follow(start, idle_s=POLL_INTERVAL_S):
+        kinds = [KINDS[number] for number in request.kinds if number in KINDS]
+        async for fresh in self._store.follow(start, POLL_INTERVAL_S, about=kinds):
             contact.check(has_news=bool(fresh))
             for message in _messages(request, fresh, sees(self._store.snapshot)):
                 yield message

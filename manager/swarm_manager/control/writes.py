@@ -77,7 +77,9 @@ async def write(
         return builder, decide_and_check(decide, snapshot, builder)
 
     conflict: Conflict | None = None
-    turns, mode = _turns.setdefault(store, Turns()), Mode.INDEPENDENT
+    if store not in _turns:
+        _turns[store] = Turns()
+    turns, mode = _turns[store], Mode.INDEPENDENT
     for _ in range(_ATTEMPTS):
         async with turns.take(mode) as turn:
             raft = store.raft
@@ -90,6 +92,8 @@ async def write(
                 if builder.is_empty:
                     return reply
             mode = mode_of(builder.change_set, store.snapshot)
+            if not turns.reserve(builder.share_of_room):
+                mode = Mode.EXCLUSIVE
             if not turns.convert(turn, mode):
                 continue
             builder.change_set.reply = _remembered(reply)

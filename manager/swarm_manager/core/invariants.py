@@ -98,6 +98,7 @@ def index_drift(view: View) -> list[str]:
         "freed_addresses",
         "audit",
         "events",
+        "trail",
     )
     return [name for name in VIEW_FIELDS if name not in not_indexes and getattr(view, name) != getattr(fresh, name)]
 

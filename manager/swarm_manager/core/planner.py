@@ -42,6 +42,7 @@ from swarm_manager.core.orchestrate.start_order import StartOrder
 from swarm_manager.core.orchestrate.stop_order import hold_dependencies, is_ending, may_be_held
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -115,13 +116,16 @@ def plan(
     zone_of: Zones = only_utc,
     wall_ahead_ns: int = 0,
     covers: Covers = lambda _: True,
+    suspects: frozenset[str] = frozenset(),
 ) -> Plan:
     """The changes that `snapshot` needs because of `dirty`: ids of services, nodes and networks, `FREED`, or ALL.
 
     `now` is the cluster clock; the leader's wall clock, which schedules follow, is `wall_ahead_ns` ahead of it.
-    Services and networks that `covers` leaves out are not planned, dirty or not.
+    Services and networks that `covers` leaves out are not planned, dirty or not.  `suspects` are nodes that seem
+    dead but are not down yet: tasks that have a choice avoid them.
     """
     txn = PlanningTransaction(snapshot, now, ids, zone_of, wall_ahead_ns)
+    txn.suspects = suspects
     scope = _everything(snapshot, covers) if isinstance(dirty, All) else _scope_of(snapshot, dirty, covers)
     scope.services, scope.networks = set(filter(covers, scope.services)), set(filter(covers, scope.networks))
     for network_id in sorted(scope.networks):
@@ -155,19 +159,44 @@ def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") ->
 
     It takes them in the order of their ids, from `first` on and then from the lowest.
     """
-    services = sorted((key for key in dirty if key in view.tasks_by_service), key=lambda key: (key < first, key))
+    known = (key for key in dirty if key in view.services or key in view.tasks_by_service)
+    services = sorted(known, key=lambda key: (key < first, key))
     now, tasks = dirty.difference(services), 0
     for number, service_id in enumerate(services):
         if tasks >= max_tasks:
             return now, set(services[number:])
         now.add(service_id)
-        tasks += len(view.tasks_by_service[service_id])
+        tasks += _tasks_to_plan(view, service_id)
     return now, set()
+
+
+def _tasks_to_plan(view: View, service_id: str) -> int:
+    """Count the service's tasks, or those that it asks for if they are more: a plan creates them all."""
+    present = len(view.tasks_by_service.get(service_id, ()))
+    spec = view.services.get(service_id, Service()).spec
+    if is_on_every_node(spec):
+        return max(present, len(view.nodes))
+    return max(present, spec.replicated.replicas, spec.replicated_job.max_concurrent)
 
 
 def _everything(view: View, covers: Covers) -> _Scope:
     services = set(view.services) | set(view.tasks_by_service)
     return _Scope(services, set(view.nodes), set(view.networks), retry_waiting=True, covers=covers)
+
+
+def _traits(service: Service) -> list[str]:
+    """Return the reasons for which changes of other objects may concern this service."""
+    traits = {
+        "global": is_on_every_node(service.spec),
+        "rebalances": service.spec.rebalance or service.HasField("rebalance_asked_at"),
+        "ends": is_ending(service),
+        "affinities": bool(service.spec.task.placement.affinities),
+        "recreates": bool(service.spec.recreations),
+    }
+    return [name for name, applies in traits.items() if applies]
+
+
+_BY_TRAIT = Lookup(SERVICE, _traits)
 
 
 def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
@@ -183,18 +212,19 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
         else:
             scope.nodes.add(object_id)  # unknown ids too: it may be a node that was removed
     if any(node_id in view.nodes for node_id in scope.nodes):
-        scope.services |= {s.id for s in view.services.values() if is_on_every_node(s.spec)}
+        scope.services |= {s.id for s in _BY_TRAIT.find(view, "global")}
     for service_id in {task.service_id for node_id in scope.nodes for task in view.tasks_on_node(node_id).values()}:
         scope.services |= {service_id} | _dependents(view, service_id)
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
-        scope.services |= {s.id for s in view.services.values() if covers(s.id) and wants_moves(view, s)}
+        scope.services |= {s.id for s in _BY_TRAIT.find(view, "rebalances") if covers(s.id) and wants_moves(view, s)}
         scope.services |= services_at_faults(view)
-        scope.services |= {s.id for s in view.services.values() if covers(s.id) and may_be_held(view, s)}
+        scope.services |= {s.id for s in _BY_TRAIT.find(view, "ends") if covers(s.id) and may_be_held(view, s)}
     elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
-        scope.retry_waiting = any(service.spec.task.placement.affinities for service in view.services.values())
+        scope.retry_waiting = "affinities" in _BY_TRAIT.ids_by_key(view)
     if scope.retry_waiting:
-        scope.services.update(service.id for service in _recreating(view, view.services))
+        asking = _BY_TRAIT.ids_by_key(view).get("recreates", ())
+        scope.services.update(service.id for service in _recreating(view, asking))
     return scope
 
 

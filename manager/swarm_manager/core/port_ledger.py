@@ -12,7 +12,6 @@ from swarm_api.addresses import AddressError, is_ip, split_address
 from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, TRANSFER_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.spec.web import web_port
-from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.state.objects import port_key
@@ -86,8 +85,8 @@ def ports_in_use(view: View) -> frozenset[str]:
 def host_port_owners(view: View, except_id: str) -> dict[str, Service]:
     """By `port_key`, another service that publishes the port on the nodes of its tasks: the first by name."""
     owners: dict[str, Service] = {}
-    for service in view.services.values():
-        if service.id == except_id or service.pending_delete or is_at_rest(service):
+    for service in (view.services[key] for key in frozenset().union(*view.services_by_port.values())):
+        if service.id == except_id:
             continue
         for port in service.spec.endpoint.ports:
             if port.publish_mode == PortConfig.PUBLISH_MODE_HOST and port.published_port:

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from swarm_manager.store.interface import Store
 
 MAX_ELECTION_WAIT_S = 1.5  # a node gives a manager two seconds to answer
-_ELECTION_POLL_S = 0.02
+_ELECTION_POLL_S = 0.005
 _TURNS_AT_ONCE = 4  # a turn takes several rounds of the loop: with fewer, a busy leader accepts calls faster than nodes
 _MAX_PAUSE_S = 0.02  # no turn takes longer: the rest of the time went to other work already
 

@@ -2,13 +2,17 @@
 
 import contextlib
 
+from swarm_api.kinds import CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, SECRET, SERVICE, TASK
 from swarm_api.objects_pb2 import Node, ObjectKind
 
-from swarm_manager.core.dispatch import affected_nodes, stops_serving
+from swarm_manager.core.dispatch.affected import nodes_of_events, stops_serving
+from swarm_manager.core.dispatch.routes import nodes_with_other_routing
 from swarm_manager.core.state.diff import Event
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import DeniedError, TooOldError
 from swarm_manager.store.interface import Store
+
+_SENT_KINDS = (CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, SECRET, SERVICE, TASK)
 
 
 class AssignmentNotifier:
@@ -24,12 +28,13 @@ class AssignmentNotifier:
             before = self._store.snapshot
             self._sessions.wake_all()
             with contextlib.suppress(TooOldError):  # it fell behind: wake all nodes, and follow from now on
-                async for fresh in self._store.follow(before.index):
+                async for fresh in self._store.follow(before.index, about=_SENT_KINDS):
                     events = [event for batch in fresh for event in batch.events]
                     urgent = [event for event in events if stops_serving(event)]
                     after = fresh[-1].snapshot
-                    self._sessions.wake(affected_nodes(before, after, events))
-                    self._sessions.wake(affected_nodes(before, after, urgent), urgent=True)
+                    self._sessions.wake(nodes_of_events(before, after, events))
+                    self._sessions.wake(nodes_of_events(before, after, urgent), urgent=True)
+                    self._sessions.wake(nodes_with_other_routing(before, after), urgent=True)
                     for event in events:
                         self._follow_membership(event)
                     before = after
@@ -42,6 +47,8 @@ class AssignmentNotifier:
             return
         if event.new is None:
             self._sessions.drop(event.id, DeniedError(f"Node {event.id} was removed from the cluster."))
+            self._sessions.forget(event.id)
+            self._store.clock.forget(event.id)
         if _manager_address(event.old) != _manager_address(event.new):
             self._sessions.wake_all()  # every node is sent the addresses of all managers
         else:

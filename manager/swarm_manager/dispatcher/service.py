@@ -42,7 +42,7 @@ from swarm_manager.core.node_changes.impact import cost_of_leaving
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.times import ns, seconds_ns
 from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
@@ -197,6 +197,8 @@ class DispatcherRpcs:
         session.sequence += 1
         message.sequence = session.sequence
         message.heartbeat_period.FromNanoseconds(period_ns(snapshot))
+        urgent_s, _ = self._sessions.min_intervals_s  # news from a node may wait as long as news for it
+        message.report_delay.FromNanoseconds(seconds_ns(urgent_s))
         return message.SerializeToString() + changed
 
     def _assignments(self, snapshot: Snapshot) -> Assignments:

@@ -128,6 +128,10 @@ class Sessions:
         """How many nodes have a session."""
         return len(self._sessions)
 
+    def is_connected(self, node_id: str) -> bool:
+        """Whether the node has a session."""
+        return node_id in self._sessions
+
     def begin(self, term: int) -> None:
         """This manager has become the leader."""
         self.term = term
@@ -215,6 +219,13 @@ class Sessions:
         if session is not None:
             self.close(session)
             session.end(reason)
+
+    def forget(self, node_id: str) -> None:
+        """Drop what is remembered of a node that was removed."""
+        self._behind.pop(node_id, None)
+        self._restarted.pop(node_id, None)
+        self._superseded.pop(node_id, None)
+        self.liveness.forget(node_id)
 
     def wake(self, node_ids: Iterable[str], *, urgent: bool = False) -> None:
         """Have these nodes sent what has changed for them."""

@@ -26,14 +26,15 @@ from weakref import WeakValueDictionary
 import grpc
 from google.protobuf.message import Message
 from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
-from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.kinds import NODE
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.streams.payloads import MAX_MESSAGE_BYTES, carrying
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, TooOldError, UnavailableError, sentence
+from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
+from swarm_manager.pace import retry_pause_s
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
@@ -176,12 +177,10 @@ class Tunnels:
 
         Runs until cancelled.
         """
-        while True:
-            self._end_lost(store.snapshot)
-            with contextlib.suppress(TooOldError):
-                async for batches in store.follow(store.snapshot.index):
-                    if any(event.kind == ObjectKind.OBJECT_KIND_NODE for batch in batches for event in batch.events):
-                        self._end_lost(batches[-1].snapshot)
+        async with store.subscribe(NODE) as changes:
+            while True:
+                self._end_lost(store.snapshot)
+                await changes.wait()
 
     def _end_lost(self, view: View) -> None:
         for tunnel in self._tunnels.values():
@@ -198,7 +197,8 @@ class Tunnels:
 
     async def _dialed(self, tunnel: _Tunnel) -> AsyncIterator[TunnelUpward]:
         clock = asyncio.get_running_loop().time
-        give_up_at = clock() + OPEN_TIMEOUT_S
+        began = clock()
+        give_up_at = began + OPEN_TIMEOUT_S
         reason = "It opens no connection to this manager."
         while clock() < give_up_at and not tunnel.lost:
             wait_s = REDIAL_S
@@ -207,7 +207,7 @@ class Tunnels:
             except StatusError as error:
                 if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
                     raise
-                reason, wait_s = str(error), _POLL_INTERVAL_S
+                reason, wait_s = str(error), retry_pause_s(clock() - began, _POLL_INTERVAL_S)
             await asyncio.wait({tunnel.upward}, timeout=wait_s)
             if tunnel.upward.done():
                 return tunnel.upward.result()

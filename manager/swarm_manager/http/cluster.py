@@ -17,9 +17,10 @@ from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
-from swarm_manager.core.cluster.image_copies import reported_shortages
+from swarm_manager.core.cluster.image_copies import all_needs, reported_shortages
 from swarm_manager.core.cluster.warnings import problems
 from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.quotas import state_limit, usage_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import health
@@ -38,6 +39,8 @@ class ClusterCollector:
         """All metrics of one snapshot."""
         view = self._store.snapshot
         yield gauge("raftswarm_services", "Services", len(view.services))
+        yield gauge("raftswarm_state_size_bytes", "The state, as its limit counts it", usage_of(view).state_bytes)
+        yield gauge("raftswarm_state_limit_bytes", "The limit of the state", state_limit(view))
         nodes = Counter(label(NodeState, node.status.state) for node in view.nodes.values())
         yield gauges("raftswarm_nodes", "Nodes by state", "state", nodes)
         yield from _task_metrics(view)
@@ -49,7 +52,7 @@ class ClusterCollector:
         yield gauge("raftswarm_alert_notices_waiting", "Notices that a channel has yet to get", len(alerting.notices))
         found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
         kinds = Counter(problem.kind for problem in found)
-        kinds.update("image_copy" for _ in reported_shortages(view, view.services.values()))
+        kinds.update("image_copy" for _ in reported_shortages(view, all_needs(view)))
         yield gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)
 
 

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, Metric
+from swarm_api.kinds import SERVICE, TASK
 from swarm_api.metrics.exposition import histogram
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.runtime.latencies import Latencies
@@ -34,7 +35,7 @@ class TaskHistory:
         """Follow the commits until cancelled."""
         while True:
             with contextlib.suppress(TooOldError):  # the state jumped: what happened meanwhile is not counted
-                async for batches in self._store.follow(self._store.snapshot.index):
+                async for batches in self._store.follow(self._store.snapshot.index, about=(TASK, SERVICE)):
                     for batch in batches:
                         for event in batch.events:
                             self._take(event, batch)

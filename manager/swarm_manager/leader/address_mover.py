@@ -1,8 +1,8 @@
 """Gives each floating address to a node that can hold it."""
 
 import asyncio
-import contextlib
 
+from swarm_api.kinds import CLUSTER
 from swarm_api.states import is_restarting
 
 from swarm_manager.core.cluster.heartbeats import down_after_ns
@@ -11,7 +11,6 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.dispatcher.sessions import Sessions
-from swarm_manager.errors import TooOldError
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
@@ -43,11 +42,9 @@ class AddressMover:
             await asyncio.sleep(until_next(_POLL_INTERVAL_S))
 
     async def _wait_for_addresses(self) -> None:
-        while not floating_addresses(self._store.snapshot):
-            with contextlib.suppress(TooOldError):
-                async for _ in self._store.follow(self._store.snapshot.index):
-                    if floating_addresses(self._store.snapshot):
-                        return
+        async with self._store.subscribe(CLUSTER) as changes:
+            while not floating_addresses(self._store.snapshot):
+                await changes.wait()
 
     async def _move(self, snapshot: Snapshot, seen: Observations, term: int) -> None:
         wanted = with_holders(snapshot, seen)

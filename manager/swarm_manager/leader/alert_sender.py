@@ -2,10 +2,11 @@
 
 import asyncio
 
+from swarm_api.kinds import ALERTING, CLUSTER
+
 from swarm_manager.core.alerts.channels import settings_of
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.leader.channel_sender import ChannelSender
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.interface import Store
 
 
@@ -18,12 +19,9 @@ class AlertSender:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self._store, lambda view: (view.alertings, view.cluster))
         senders: dict[tuple[object, ...], asyncio.Task[None]] = {}
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with self._store.subscribe(ALERTING, CLUSTER) as changes, asyncio.TaskGroup() as group:
             while True:
-                await changes.wait()
                 channels = {settings_of(channel): channel for channel in alerting_of(self._store.snapshot).channels}
                 for outdated in senders.keys() - channels.keys():
                     senders.pop(outdated).cancel()
@@ -31,3 +29,4 @@ class AlertSender:
                     if settings not in senders or senders[settings].done():
                         sender = ChannelSender(self._store, channel, term, self._first_retry_s)
                         senders[settings] = group.create_task(sender.run())
+                await changes.wait()

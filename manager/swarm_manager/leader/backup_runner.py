@@ -10,20 +10,21 @@ Theory of operation
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, SERVICE, VOLUME
 
 from swarm_manager.control import backup_repositories
 from swarm_manager.core.backups.moments import join_runs, taken_together
-from swarm_manager.core.backups.policies import Covered, covered_copies
+from swarm_manager.core.backups.policies import Covered, backup_inputs, covered_copies
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
-from swarm_manager.core.backups.timing import due_s
+from swarm_manager.core.backups.timing import due_s, until_next_minute_s
 from swarm_manager.core.backups.turns import backups_to_run
 from swarm_manager.core.schedule.volume_work import Work, stopped_for
 from swarm_manager.core.state.snapshot import View
@@ -31,14 +32,13 @@ from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import BackupJob, Repositories
 from swarm_manager.leader.jobs import Jobs
 from swarm_manager.leader.repository_upkeep import RepositoryUpkeep
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
 _CHANGES_AT_ONCE = 20
 _BYTES_AT_ONCE = 2**19  # a series may be large, and they must fit into an entry of the log
-_INTERVAL_S = 10.0
+_OVERDUE_INTERVAL_S = 10.0  # while a backup that is due cannot begin
 _BATCH_WINDOW_S = 0.05
 
 
@@ -53,12 +53,13 @@ class BackupRunner:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self.store, _watched)
-        new_job = partial(BackupJob, self.store, self.nodes, self.repositories, self.wall_s, changes.wake, term)
+        subscription = self.store.subscribe(
+            BACKUP_TARGET, BACKUP_SERIES, CLUSTER, VOLUME, SERVICE, inputs=lambda: _watched(self.store.snapshot)
+        )
         upkeep = RepositoryUpkeep(self.store, self.repositories, self.wall_s, term)
         jobs: dict[str, BackupJob] = {}
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with subscription as changes, asyncio.TaskGroup() as group:
+            new_job = partial(BackupJob, self.store, self.nodes, self.repositories, self.wall_s, changes.wake, term)
             backups: Jobs[str] = Jobs(group, changes.wake)
             chores: Jobs[str] = Jobs(group, changes.wake)
             while True:
@@ -67,18 +68,20 @@ class BackupRunner:
                 jobs = {key: jobs.get(key) or new_job(series) for key, series in turns.items()}
                 backups.keep({key: job.run for key, job in jobs.items()})
                 chores.keep(upkeep.jobs(chores.running))
-                decided = self._decide({copy for job in jobs.values() for copy in job.stopped})
+                view, now_s = self.store.snapshot, self.wall_s()
+                copies = covered_copies(view) if _has_backups(view) else []
+                pause_s = min(_pauses_s(copies, now_s))
+                decided = self._decide(view, copies, {copy for job in jobs.values() for copy in job.stopped})
                 rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
                 if not decided.is_empty:
                     await self.store.propose(decided.change_set, term)
                 await asyncio.sleep(rest_s)
-                await changes.wait(_INTERVAL_S)
+                await changes.wait(pause_s)
 
-    def _decide(self, stopped: set[tuple[str, str]]) -> ChangeSetBuilder:
-        view, changes = self.store.snapshot, ChangeSetBuilder()
+    def _decide(self, view: View, copies: list[Covered], stopped: set[tuple[str, str]]) -> ChangeSetBuilder:
+        changes = ChangeSetBuilder()
         for volume in stopped_for(view, Work.BACKUP, stopped):
             changes.update(volume)
-        copies = covered_copies(view) if _has_backups(view) else []
         changed = (self._changed_series(view, group) for group in taken_together(view, copies))
         for group in islice(filter(None, changed), _CHANGES_AT_ONCE):
             for series in group:
@@ -107,6 +110,15 @@ class BackupRunner:
         return [series for covered, series in pairs if series != covered.series]
 
 
+def _pauses_s(copies: list[Covered], now_s: float) -> Iterator[float]:
+    """Yield the times after which there may be work without a commit."""
+    yield until_next_minute_s(now_s)
+    for covered in copies:
+        if covered.series and covered.policy:
+            left_s = due_s(covered.series, covered.policy, zone_of) - now_s
+            yield left_s if left_s > 0 else _OVERDUE_INTERVAL_S
+
+
 def _can_begin(view: View, covered: Covered, series: BackupSeries) -> bool:
     return not series.HasField("run") and not any(obstacles(view, covered)) and not lacks_dump(series)
 
@@ -116,5 +128,4 @@ def _has_backups(view: View) -> bool:
 
 
 def _watched(view: View) -> tuple[object, ...]:
-    parts = (view.backup_targets, view.backup_series, view.cluster, view.volumes, view.services)
-    return parts if _has_backups(view) else parts[:2]
+    return backup_inputs(view) if _has_backups(view) else ()

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 
 import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import CLUSTER
 from swarm_api.objects_pb2 import Cluster, User
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
@@ -29,19 +30,22 @@ _SETTLE_S = 1.5
 
 
 class CaRotator:
-    """Looks at the state regularly: a new leader continues where the last one stopped."""
+    """Looks at the state regularly during a rotation: a new leader continues where the last one stopped."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        while True:
-            await self.replace_exposed(term)
-            if self._is_due():
-                await asyncio.sleep(_SETTLE_S)
-                await self.step(term)
-            await asyncio.sleep(until_next(_INTERVAL_S))
+        async with self._store.subscribe(CLUSTER) as changes:
+            while True:
+                while not _has_work(self._store.snapshot.cluster):
+                    await changes.wait()
+                await self.replace_exposed(term)
+                if self._is_due():
+                    await asyncio.sleep(_SETTLE_S)
+                    await self.step(term)
+                await asyncio.sleep(until_next(_INTERVAL_S))
 
     async def replace_exposed(self, term: int) -> None:
         """Replace the keys that a compromised node knew, once no removed node is a member of Raft."""
@@ -82,6 +86,10 @@ class CaRotator:
         wanted = trust_digest(rotation.trusted(snapshot.cluster.root_ca))
         progress = ca_progress(snapshot, wanted, unlinked_managers(self._store.raft), self._store.clock.read().now_ns)
         return progress.is_done(snapshot)
+
+
+def _has_work(cluster: Cluster | None) -> bool:
+    return cluster is not None and (cluster.keys_exposed or cluster.root_ca.HasField("rotation"))
 
 
 def _without_certificates_before(began: Timestamp, users: Iterable[User]) -> Iterator[User]:

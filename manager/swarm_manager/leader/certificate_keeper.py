@@ -3,11 +3,10 @@
 It issues the cluster's own certificates and reads those in secrets. It never waits for anything outside the cluster.
 """
 
-import asyncio
 import time
 from collections.abc import Callable
 
-from swarm_api import kinds
+from swarm_api.kinds import CERTIFICATE, CLUSTER, SECRET, SERVICE
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.releases import Release, cluster_version
 from swarm_api.route_certificates_pb2 import Certificate
@@ -15,10 +14,10 @@ from swarm_api.security.identity import CertificateError
 
 from swarm_manager.ca.route_certificates import Bundle, create_route_ca, issue, read_bundle, time_text
 from swarm_manager.core.certificates import needs, orders, shares, wildcards
-from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.routes.table import route_table, secrets_of_routes
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.leader.state_changes import StateChanges
+from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder, change_set, split_changes
 from swarm_manager.store.interface import Store
 
@@ -36,12 +35,13 @@ class CertificateKeeper:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self._store, _inputs)
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        subscription = self._store.subscribe(
+            CLUSTER, SERVICE, SECRET, CERTIFICATE, inputs=lambda: _inputs(self._store.snapshot)
+        )
+        async with subscription as changes:
             while True:
-                await changes.wait(_INTERVAL_S)
                 await self.step(term)
+                await changes.wait(until_next(_INTERVAL_S))
 
     async def step(self, term: int) -> None:
         """Commit some of the changes that are due. That commit, or one that conflicts, causes the next step."""
@@ -107,7 +107,7 @@ class CertificateKeeper:
             certificate.secret_problem = f"The certificate in the secret {name} expires on {time_text(key.ends_s)}."
 
     def _bundle(self, view: View, name: str) -> Bundle:
-        secret = view.named(kinds.SECRET, name)
+        secret = view.named(SECRET, name)
         if secret is None:
             raise CertificateError("it does not exist")
         if secret.id not in self._bundles:
@@ -122,4 +122,4 @@ class CertificateKeeper:
 
 
 def _inputs(view: View) -> tuple[object, ...]:
-    return route_table(view), view.cluster, view.certificates, view.secrets if view.certificates else None
+    return route_table(view), view.cluster, view.certificates, secrets_of_routes(view)

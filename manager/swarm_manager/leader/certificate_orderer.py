@@ -13,6 +13,7 @@ from functools import partial
 from weakref import WeakValueDictionary
 
 import structlog
+from swarm_api.kinds import CERTIFICATE, CLUSTER
 from swarm_api.node_claims import address_of
 from swarm_api.route_certificates_pb2 import Certificate, CertifiedKey
 from swarm_api.security.identity import CertificateError
@@ -30,7 +31,6 @@ from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 from swarm_manager.store.managers import cluster_of
@@ -60,10 +60,8 @@ class CertificateOrderer:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self.store, lambda view: (view.cluster, view.certificates))
         jobs: dict[str, tuple[_Job, asyncio.Task[None]]] = {}
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with self.store.subscribe(CLUSTER, CERTIFICATE) as changes, asyncio.TaskGroup() as group:
             while True:
                 jobs = {key: (job, task) for key, (job, task) in jobs.items() if not task.done()}
                 for job, task in jobs.values():

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from swarm_api.kinds import VOLUME
+from swarm_api.kinds import CLUSTER, NODE, VOLUME
 from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.core.orchestrate.data_search import answered, questions
@@ -38,7 +38,7 @@ class DataFinder:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         running: dict[tuple[str, frozenset[str], bool], asyncio.Task[None]] = {}
-        async with asyncio.TaskGroup() as group:
+        async with self._store.subscribe(VOLUME, NODE, CLUSTER) as changes, asyncio.TaskGroup() as group:
             while True:
                 view = self._store.snapshot
                 wanted = {
@@ -51,8 +51,8 @@ class DataFinder:
                     node_id, names, is_blocked = key
                     max_interval_s = _BLOCKED_INTERVAL_S if is_blocked else _MAX_INTERVAL_S
                     running[key] = group.create_task(self._keep_asking(node_id, names, max_interval_s, term))
-                while _has_same_questions(view, self._store.snapshot):  # noqa: ASYNC110 - many commits share one look
-                    await asyncio.sleep(INTERVAL_S)
+                await asyncio.sleep(INTERVAL_S)  # many commits share one look
+                await changes.wait()
 
     async def _keep_asking(self, node_id: str, names: frozenset[str], max_interval_s: float, term: int) -> None:
         interval_s = INTERVAL_S
@@ -71,10 +71,6 @@ class DataFinder:
             changes = ChangeSetBuilder()
             changes.update(volume)
             await self._store.propose(changes.change_set, term)
-
-
-def _has_same_questions(old: View, new: View) -> bool:
-    return old.volumes is new.volumes and old.nodes is new.nodes and old.cluster is new.cluster
 
 
 def _is_blocked(view: View, node_id: str, names: Collection[str]) -> bool:

@@ -14,6 +14,7 @@ from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import digest_in, spare_name
 from swarm_api.images.reports import may_be_cut, report_of
 from swarm_api.images_pb2 import ImageOnNode, ListImagesRequest, NodeImages
+from swarm_api.kinds import NODE, SERVICE
 from swarm_api.objects_pb2 import Node, ReportedImage, Service
 from swarm_api.states import has_engine
 
@@ -21,6 +22,7 @@ from swarm_manager.control import backup_repositories
 from swarm_manager.core.cluster import image_copies as copies
 from swarm_manager.core.cluster.image_copies import Shortage
 from swarm_manager.core.state.diff import Event
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import TooOldError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
@@ -47,6 +49,7 @@ class ImageKeeper:
         self._turns = asyncio.Semaphore(_COPIES_AT_ONCE)
         self._shortages: dict[Shortage, Shortage] = {}  # the latest details of each; they restart no transfer
         self._copying: dict[Shortage, asyncio.Task[None]] = {}
+        self._judged: View | None = None  # the state of the last decision, if only services have changed since
         self._removals = 0
         self._listings: dict[str, dict[str, ReportedImage]] = {}
         self._to_list: dict[str, None] = {}  # ids of nodes, in order
@@ -55,7 +58,9 @@ class ImageKeeper:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         self._copying, self._listings, self._to_list = {}, {}, {}
+        self._judged = None
         needs: copies.Needs = {}
+        found: list[Shortage] = []
         storer = ImageStorer(self._store, self._nodes, self._repositories, self._listings, self._pause_s)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen())
@@ -66,10 +71,14 @@ class ImageKeeper:
                 await asyncio.sleep(self._pause_s)
                 self._changed.clear()
                 view = self._store.snapshot
-                known, needs = needs, copies.needs_of(view.services.values())
-                for node_id in copies.nodes_to_ask(view, {name: needs[name] for name in needs if name not in known}):
+                known, needs = needs, copies.all_needs(view)
+                doubtful = needs
+                if self._judged is not None:
+                    doubtful = copies.needs_in_doubt(self._judged, view, (short.name for short in found))
+                self._judged = view
+                for node_id in copies.nodes_to_ask(view, {name: needs[name] for name in doubtful if name not in known}):
                     self._list_soon(node_id)
-                found = () if self._removals else copies.shortages(view, needs, self._listings)
+                found = [] if self._removals else list(copies.shortages(view, doubtful, self._listings))
                 self._shortages = {short: short for short in found if any(copies.receivers(view, short))}
                 for shortage in self._copying.keys() - self._shortages.keys():
                     self._copying.pop(shortage).cancel()
@@ -86,7 +95,11 @@ class ImageKeeper:
             yield
         finally:
             self._removals -= 1
-            self._changed.set()
+            self._judge_all_soon()
+
+    def _judge_all_soon(self) -> None:
+        self._judged = None
+        self._changed.set()
 
     async def _listen(self) -> None:
         while True:
@@ -94,7 +107,7 @@ class ImageKeeper:
             for node_id in view.nodes:
                 self._review(node_id)
             with suppress(TooOldError):
-                async for batches in self._store.follow(view.index):
+                async for batches in self._store.follow(view.index, about=(SERVICE, NODE)):
                     for event in (event for batch in batches for event in batch.events):
                         self._notice(event)
 
@@ -148,7 +161,7 @@ class ImageKeeper:
 
     def _review(self, node_id: str) -> None:
         """Decide again after a node has changed, with a new list of its images if its description lacks some."""
-        self._changed.set()
+        self._judge_all_soon()
         if self._is_cut(node_id):
             self._list_soon(node_id)
         else:
@@ -180,7 +193,7 @@ class ImageKeeper:
             return
         if self._is_cut(node_id):
             self._listings[node_id] = copies.by_key(report_of(image) for image in listed.images if image.names)
-            self._changed.set()
+            self._judge_all_soon()
 
 
 def _what_matters(node: Node) -> tuple[object, ...]:

@@ -10,6 +10,7 @@ from functools import partial
 from swarm_api.backup_target_state_pb2 import BackupTarget, StoredImage
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images_pb2 import ListImagesRequest, NodeImages
+from swarm_api.kinds import BACKUP_TARGET, NODE, SERVICE
 from swarm_api.node_backups_pb2 import StoredSnapshot
 from swarm_api.node_images_pb2 import ImageSnapshotRequest
 from swarm_api.releases import Release, cluster_version
@@ -17,14 +18,15 @@ from swarm_api.restic.errors import ResticError
 
 from swarm_manager.core.backups.checks import CheckPlan, image_plan
 from swarm_manager.core.cluster import stored_images as stored
-from swarm_manager.core.cluster.image_copies import Listings, needs_of
+from swarm_manager.core.cluster.image_copies import Listings, all_needs
+from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import RefusedError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
 from swarm_manager.leader.jobs import Jobs, NodeLine, commit
-from swarm_manager.leader.state_changes import StateChanges
+from swarm_manager.pace import until_next
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
@@ -32,6 +34,7 @@ from swarm_manager.store.interface import Store
 _INTERVAL_S = 60.0
 _ATTEMPTS = 10  # nodes take a moment to find a new leader, and to report an id
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{8,64}")  # it comes from a node, and becomes an argument of restic
+_needed_names: Memo[frozenset[str]] = Memo()
 
 
 @dataclass
@@ -48,12 +51,10 @@ class ImageStorer:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self.store, _watched)
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        subscription = self.store.subscribe(BACKUP_TARGET, SERVICE, NODE, inputs=lambda: _watched(self.store.snapshot))
+        async with subscription as changes, asyncio.TaskGroup() as group:
             jobs: Jobs[str] = Jobs(group, changes.wake)
             while True:
-                await changes.wait(_INTERVAL_S)
                 began = time.thread_time()
                 await commit(self.store, term, self._review)
                 work = {}
@@ -63,12 +64,18 @@ class ImageStorer:
                     elif image := self._unchecked(target):
                         work[target.id] = partial(self._check, target, image, term)
                 jobs.keep(work)
+                self._forget_deleted()
                 await asyncio.sleep(max(self.pause_s, 10 * (time.thread_time() - began)))  # a pass reads all nodes
+                await changes.wait(until_next(_INTERVAL_S))
+
+    def _forget_deleted(self) -> None:
+        kept = {image.snapshot_id for target in self.store.snapshot.backup_targets.values() for image in target.images}
+        self._checked = {snapshot_id: check for snapshot_id, check in self._checked.items() if snapshot_id in kept}
 
     def _review(self, view: View, changes: ChangeSetBuilder) -> None:
         if not (targets := _writable(view)):
             return
-        needs = needs_of(view.services.values())
+        needs = all_needs(view)
         self._holders = stored.holders_of(view, needs, self.listings)
         for target in targets:
             changed = copy_of(target)
@@ -154,4 +161,7 @@ def _writable(view: View) -> list[BackupTarget]:
 
 
 def _watched(view: View) -> tuple[object, ...]:
-    return (view.backup_targets, view.services, view.nodes) if view.backup_targets else (view.backup_targets,)
+    if not view.backup_targets:
+        return ()
+    needs = all_needs(view)
+    return view.backup_targets, view.nodes, _needed_names.get((needs,), lambda: frozenset(needs))

@@ -5,7 +5,7 @@ import asyncio
 import structlog
 
 from swarm_manager.core.cluster.liveness import Verdict
-from swarm_manager.core.orchestrate.disconnects import presume_stopped
+from swarm_manager.core.orchestrate.disconnects import has_tasks_timing_out, presume_stopped
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError
@@ -26,6 +26,7 @@ class NodeMonitor:
     def __init__(self, store: Store, sessions: Sessions) -> None:
         self._store = store
         self._sessions = sessions
+        self._calm_index: int | None = None  # of a state in which no task times out
 
     async def run(self, term: int) -> None:
         """Check all nodes regularly, and each at the end of its time, until cancelled."""
@@ -45,6 +46,9 @@ class NodeMonitor:
             wait_s = max(wait_s, _MIN_INTERVAL_PER_NODE_S * len(snapshot.nodes))
 
     async def _end_stopped_tasks(self, snapshot: Snapshot, term: int) -> None:
+        if snapshot.index == self._calm_index or not has_tasks_timing_out(snapshot):
+            self._calm_index = snapshot.index
+            return
         stopped = presume_stopped(snapshot, self._sessions.unheard_s, self._store.clock.read().now)
         # One entry for each check: a node may return while it is committed.
         if changes := next(iter(split_changes(stopped)), None):

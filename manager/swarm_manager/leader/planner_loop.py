@@ -9,6 +9,10 @@ Theory of operation
     A plan blocks the event loop: no heartbeat is answered meanwhile.  So many dirty services are split over several
     plans, and between two plans the loop gets as much time for everything else as the plan took.
 
+    A new node gets a gateway in the ingress network, which is written whole and concerns every node.  So nodes that
+    join in a crowd are planned in rounds, with pauses that grow with the cluster: the rounds get rarer as they get
+    dearer.  A node that joins alone does not wait.
+
     A plan fails if the planner raises, an entry is too large, or the state refuses it.  Then the loop plans halves of
     the services and networks until it has found those that fail alone, and sets them aside: other plans leave them out,
     and a service says why in `planning_error`.  Each gets a plan of its own when it is dirty, and every few seconds.
@@ -17,25 +21,29 @@ Theory of operation
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import structlog
 from swarm_api.ids import new_id
 from swarm_api.runtime.latencies import Latencies
+from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.orchestrate.budget import repeated_charges
-from swarm_manager.core.orchestrate.dirty import dirty_ids, scheduled
+from swarm_manager.core.orchestrate.dirty import DIRTYING_KINDS, dirty_ids, is_arrival, scheduled
 from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, split_dirty
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.errors import BadRequestError, OutcomeUnknownError, RefusedError, TooOldError
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder, change_set, split_changes
+from swarm_manager.store.event_log import Batch
 from swarm_manager.store.interface import Committed, Store
+from swarm_manager.store.managers import gone_managers
 from swarm_manager.time_zones import zone_of
 
 _log = structlog.get_logger("planner")
 TASKS_AT_ONCE = 5_000  # of dirty services in one plan, about 50 ms
+_ROUND_PAUSE_PER_NODE_S = 0.005  # several times what a round costs for each node
 _WALL_CLOCK_POLL_S = 1.0
 _RETRY_AFTER_NS = 10 * SECOND_NS  # for what was set aside
 _REPORT = "report this bug with the log of the leading manager"
@@ -48,15 +56,20 @@ class _PlanError(Exception):
 class PlannerLoop:
     """The planner's loop."""
 
-    def __init__(self, store: Store, durations: Latencies | None = None) -> None:
+    def __init__(
+        self, store: Store, durations: Latencies | None = None, has_session: Callable[[str], bool] = lambda _: True
+    ) -> None:
         """`durations` gets how long each plan takes to make."""
         self._store = store
+        self._has_session = has_session
         self._durations = durations or Latencies()
         self._dirty: set[str] | All = ALL
         self._next_service = ""  # services take turns, or those that keep getting dirty would starve the others
         self._timers = Timers()
         self._aside: dict[str, str] = {}  # why each cannot be planned, by id
         self._woken = asyncio.Event()
+        self._arriving: set[str] = set()  # nodes that wait for the next round
+        self._has_arrivals = asyncio.Event()
         self._ids: Iterator[str] = iter(new_id, "")
 
     async def run(self, term: int) -> None:
@@ -66,6 +79,7 @@ class PlannerLoop:
         self._woken.set()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen())
+            group.create_task(self._take_in_arrivals())
             group.create_task(self._watch_wall_clock())
             group.create_task(self._plan_all(term))
 
@@ -74,9 +88,28 @@ class PlannerLoop:
             start = self._store.snapshot.index
             self._mark(ALL)
             with contextlib.suppress(TooOldError):  # it fell behind: everything is dirty, and it follows from now on
-                async for fresh in self._store.follow(start):
+                async for fresh in self._store.follow(start, about=DIRTYING_KINDS):
                     for batch in fresh:
-                        self._mark(dirty_ids(batch.events, batch.snapshot))
+                        self._note(batch)
+
+    def _note(self, batch: Batch) -> None:
+        others = []
+        for event in batch.events:
+            if is_arrival(event, self._arriving):
+                self._arriving.add(event.id)
+                self._has_arrivals.set()
+            else:
+                others.append(event)
+        self._mark(dirty_ids(others, batch.snapshot))
+
+    async def _take_in_arrivals(self) -> None:
+        while await self._has_arrivals.wait():
+            self._has_arrivals.clear()
+            arrived, self._arriving = self._arriving, set()
+            self._mark(arrived)
+            nodes = self._store.snapshot.nodes
+            if any(key in nodes and nodes[key].status.state == NODE_STATE_READY for key in arrived):
+                await asyncio.sleep(len(nodes) * _ROUND_PAUSE_PER_NODE_S)
 
     async def _watch_wall_clock(self) -> None:
         """Schedules follow the wall clock: plan them again when it was set, or has drifted."""
@@ -140,9 +173,12 @@ class PlannerLoop:
         """Return the services that are too much for a plan of everything or of whole nodes, and leave them dirty."""
         view = self._store.snapshot
         if isinstance(dirty, All):
-            services = set(view.tasks_by_service)
+            services = {*view.services, *view.tasks_by_service}
         else:
             services = {task.service_id for key in dirty for task in view.tasks_on_node(key).values()}
+            may_free_room = any(key not in view.services and key not in view.tasks_by_service for key in dirty)
+            if may_free_room and len(view.unassigned) > TASKS_AT_ONCE:  # the plan would try to place them all
+                services |= {task.service_id for task in view.unassigned.values()}
             services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
         _, later = split_dirty(view, services, TASKS_AT_ONCE)
         self._mark(later)
@@ -187,8 +223,9 @@ class PlannerLoop:
         """Whether one plan was made and committed; if not, `dirty` stays dirty. _PlanError if that would not help."""
         began = time.monotonic()
         now = self._store.clock.read()
+        gone = gone_managers(self._store.raft, self._has_session)
         try:
-            decided = plan(self._store.snapshot, now.now, dirty, self._ids, zone_of, now.wall_ahead_ns, covers)
+            decided = plan(self._store.snapshot, now.now, dirty, self._ids, zone_of, now.wall_ahead_ns, covers, gone)
         except Exception as error:
             await asyncio.sleep(time.monotonic() - began)
             raise _PlanError(f"The leader failed to plan it ({type(error).__name__}); {_REPORT}.") from error

@@ -9,26 +9,29 @@ from functools import partial
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NODE, SERVICE, VOLUME
 
 from swarm_manager.control import backup_repositories
-from swarm_manager.core.backups.policies import covered_copies, is_restoring
+from swarm_manager.core.backups.policies import Covered, backup_inputs, covered_copies, is_restoring
 from swarm_manager.core.backups.restores import nodes_given_up, with_stops
+from swarm_manager.core.backups.timing import until_next_minute_s
 from swarm_manager.core.backups.unattended import due_restore, due_test
+from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import Repositories
 from swarm_manager.leader.jobs import Jobs
 from swarm_manager.leader.restore_job import RestoreJobs
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of
 
 _COPIES_FOR_EACH_NODE = 2
 _TESTS_AT_ONCE = 3
-_INTERVAL_S = 5.0
+_LOSS_INTERVAL_S = 5.0  # while data are on a lost node
 _BATCH_WINDOW_S = 0.05
+_node_states = Excerpts(NODE, lambda node: node.status.state)
 
 
 @dataclass(slots=True)
@@ -42,27 +45,30 @@ class RestoreRunner:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self.store, _watched)
+        subscription = self.store.subscribe(
+            BACKUP_TARGET, BACKUP_SERIES, CLUSTER, VOLUME, SERVICE, NODE, inputs=lambda: _watched(self.store.snapshot)
+        )
         jobs = RestoreJobs(self.store, self.nodes, self.repositories, self.wall_s, term)
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with subscription as changes, asyncio.TaskGroup() as group:
             restores: Jobs[str] = Jobs(group, changes.wake)
             tests: Jobs[str] = Jobs(group, changes.wake)
             while True:
                 began, view = time.thread_time(), self.store.snapshot
                 restores.keep({key: partial(jobs.restore, key) for key in _next_restores(view, restores.running)})
                 tests.keep({series.test.id: partial(jobs.test, series) for series in _next_tests(view, tests.running)})
-                decided = self._decide(view)
+                copies = covered_copies(view) if view.backup_series else []
+                has_loss = any(view.node_is_gone(covered.copy.node_id) for covered in copies)
+                pause_s = _LOSS_INTERVAL_S if has_loss else until_next_minute_s(self.wall_s())
+                decided = self._decide(view, copies)
                 rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
                 if not decided.is_empty:
                     await self.store.propose(decided.change_set, term)
                     changes.wake()
                 await asyncio.sleep(rest_s)
-                await changes.wait(_INTERVAL_S)
+                await changes.wait(pause_s)
 
-    def _decide(self, view: View) -> ChangeSetBuilder:
+    def _decide(self, view: View, copies: list[Covered]) -> ChangeSetBuilder:
         changes, now_s = ChangeSetBuilder(now=self.store.clock.read().now), int(self.wall_s())
-        copies = covered_copies(view) if view.backup_series else []
         due = due_restore(view, copies, new_id(), now_s, ns(changes.now))
         due = due or due_test(view, copies, new_id(), now_s, zone_of)
         for changed in (*with_stops(view), *nodes_given_up(view, changes.now), *due):
@@ -71,7 +77,7 @@ class RestoreRunner:
 
 
 def _watched(view: View) -> tuple[object, ...]:
-    return (view.backup_series, view.nodes if view.backup_series else None)
+    return (*backup_inputs(view), _node_states.of(view)) if view.backup_series else ()
 
 
 def _next_restores(view: View, running: set[str]) -> set[str]:

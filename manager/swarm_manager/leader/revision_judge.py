@@ -3,14 +3,15 @@
 import asyncio
 import time
 
+from swarm_api.kinds import CLUSTER, STACK
 from swarm_api.objects_pb2 import Stack
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.core.orchestrate.stack_outcome import is_open, judged
+from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
@@ -19,13 +20,12 @@ _QUIET_INTERVAL_S = 5.0
 _IDLE_INTERVAL_S = 3600.0
 _BUSY_FOR_NS = 600 * SECOND_NS
 _PAUSE_PER_WORK = 20  # large stacks get a twentieth of the leader's time
+_open = Excerpts(STACK, lambda stack: is_open(stack) or None)
 
 
 async def judge_revisions(store: Store, term: int) -> None:
     """Work until cancelled."""
-    changes = StateChanges(store, lambda view: (view.stacks, view.cluster))
-    async with asyncio.TaskGroup() as group:
-        group.create_task(changes.follow())
+    async with store.subscribe(STACK, CLUSTER) as changes:
         while True:
             began = time.monotonic()
             view, now_ns = store.snapshot, ns(store.clock.read().now)
@@ -43,7 +43,7 @@ async def judge_revisions(store: Store, term: int) -> None:
 def _open_stacks(view: View) -> list[Stack]:
     if cluster_version(view.cluster) < Release(0, 4):  # a leader of 0.3 would not clear `deployed_version`
         return []
-    return list(filter(is_open, view.stacks.values()))
+    return [view.stacks[stack_id] for stack_id in _open.of(view)]
 
 
 def _interval_s(stack: Stack, now_ns: int) -> float:

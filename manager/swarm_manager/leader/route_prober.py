@@ -9,6 +9,7 @@ import time
 from collections.abc import Sequence
 
 from swarm_api.alert_state_pb2 import RouteFault
+from swarm_api.kinds import CLUSTER, SERVICE
 from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
 from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_STATE_READY
@@ -18,7 +19,8 @@ from swarm_manager.core.overview.route_faults import faults_to_store, measured_f
 from swarm_manager.core.overview.targets_to_probe import targets_to_probe
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.probes import STEP_S, Probes, Target, Visit
-from swarm_manager.core.routes.table import EffectiveRoute
+from swarm_manager.core.routes.table import EffectiveRoute, route_table
+from swarm_manager.core.state.derived import are_same
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
@@ -48,26 +50,37 @@ class RouteProber:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
+        async with self._store.subscribe(CLUSTER, SERVICE) as changes:
+            while True:
+                while not _has_work(self._store.snapshot):
+                    await changes.wait()
+                await self._probe_while_needed(term)
+
+    async def _probe_while_needed(self, term: int) -> None:
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._keep_probing(group))
-                while True:
+                probing = group.create_task(self._keep_probing())
+                while _has_work(self._store.snapshot):
                     await asyncio.sleep(until_next(_COMMIT_INTERVAL_S))
                     await commit(self._store, term, self._store_faults)
+                probing.cancel()
         finally:
             self._probes = Probes()
             self._busy.clear()
 
-    async def _keep_probing(self, group: asyncio.TaskGroup) -> None:
-        followed = None
-        while True:
-            await asyncio.sleep(until_next(STEP_S))
-            if (view := self._store.snapshot) is not followed:
-                self._follow(view)
-                followed = view
-            for node_id, visit in self._probes.next_visits(time.monotonic(), self._busy).items():
-                self._busy.add(node_id)
-                group.create_task(self._visit(view, node_id, visit))
+    async def _keep_probing(self) -> None:
+        followed: tuple[object, ...] = ()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await asyncio.sleep(until_next(STEP_S))
+                view = self._store.snapshot
+                inputs = self._targets_by_route(view), view.nodes, view.cluster
+                if not are_same(inputs, followed):
+                    self._follow(view)
+                    followed = inputs
+                for node_id, visit in self._probes.next_visits(time.monotonic(), self._busy).items():
+                    self._busy.add(node_id)
+                    group.create_task(self._visit(view, node_id, visit))
 
     def _follow(self, view: View) -> None:
         targets = [target for of_route in self._targets_by_route(view).values() for target in of_route]
@@ -96,6 +109,10 @@ class RouteProber:
             for route_id, fault in faults.items():
                 alerting.route_faults[route_id].CopyFrom(fault)
             changes.update(alerting)
+
+
+def _has_work(view: View) -> bool:
+    return bool(route_table(view).routes or alerting_of(view).route_faults)
 
 
 def _can_probe(view: View) -> bool:

@@ -6,7 +6,7 @@ from functools import partial
 
 import structlog
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
-from swarm_api.kinds import name_of
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, name_of
 from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import PATIENCE_S, Restic
@@ -21,7 +21,6 @@ from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.leader.jobs import Jobs, commit
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.leader.state_upkeep import look_after_state, unlock_state
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
@@ -40,10 +39,8 @@ class StateCopier:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        changes = StateChanges(self._store, lambda view: (view.backup_targets, view.backup_series))
         copied: dict[str, BackupTarget] = {}  # each target with a job, as it was when that began
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with self._store.subscribe(BACKUP_TARGET, BACKUP_SERIES) as changes, asyncio.TaskGroup() as group:
             jobs: Jobs[str] = Jobs(group, changes.wake)
             while True:
                 busy = jobs.running

@@ -13,7 +13,7 @@ from functools import partial
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.files.machine_files import on_machine
-from swarm_api.kinds import name_of
+from swarm_api.kinds import BACKUP_TARGET, name_of
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import Restic, Snapshot
 from swarm_api.restic.targets import STATE_FILE, STATE_REPOSITORY, scheme_of
@@ -26,7 +26,6 @@ from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.leader.jobs import Jobs, change_series, commit
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import cluster_of
@@ -39,9 +38,7 @@ _UNRECORDED = "It was found in the target, and the lost cluster left no record o
 
 async def read_targets(store: Store, term: int) -> None:
     """Read each target that is marked as unread, until cancelled."""
-    changes = StateChanges(store, lambda view: (view.backup_targets,))
-    async with asyncio.TaskGroup() as group:
-        group.create_task(changes.follow())
+    async with store.subscribe(BACKUP_TARGET) as changes, asyncio.TaskGroup() as group:
         jobs: Jobs[str] = Jobs(group, changes.wake)
         while True:
             due = filter(_is_due, store.snapshot.backup_targets.values())

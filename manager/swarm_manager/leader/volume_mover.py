@@ -14,7 +14,7 @@ from typing import TypeVar
 import grpc
 from google.protobuf.message import Message
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.kinds import name_of
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
@@ -32,7 +32,6 @@ from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.leader.data_finder import identify
 from swarm_manager.leader.jobs import Job, Jobs, NodeLine, commit
-from swarm_manager.leader.state_changes import StateChanges
 from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
@@ -84,9 +83,7 @@ class VolumeMover:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         self._term = term
-        changes = StateChanges(self._store, lambda view: (view.volumes,))
-        async with asyncio.TaskGroup() as group:
-            group.create_task(changes.follow())
+        async with self._store.subscribe(VOLUME) as changes, asyncio.TaskGroup() as group:
             jobs: Jobs[object] = Jobs(group, changes.wake)
             while True:
                 jobs.keep(dict(self._work()))

@@ -4,12 +4,12 @@ Members are added by RaftMembership.Join, when their process runs; here they are
 itself: it transfers leadership, and its successor does it.
 """
 
-import asyncio
-
 import structlog
+from swarm_api.kinds import CLUSTER, NODE
 from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeRole
 
+from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import RefusedError
@@ -18,9 +18,19 @@ from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Membership, Store
 from swarm_manager.store.managers import api_address, unlinked_managers
+from swarm_manager.store.subscriptions import Subscription
 
 _log = structlog.get_logger("managers")
 _INTERVAL_S = 0.5
+_INTERVALS_AT_REST = 4  # Raft's members and links change without a commit
+
+
+def _of_manager(node: Node) -> tuple[int, str, str] | None:
+    is_concerned = node.spec.role == NodeRole.NODE_ROLE_MANAGER or node.manager_address or node.rejoined_with
+    return (node.spec.role, node.manager_address, node.rejoined_with) if is_concerned else None
+
+
+_managers = Excerpts(NODE, _of_manager)
 
 
 class ManagerReconciler:
@@ -33,6 +43,13 @@ class ManagerReconciler:
 
     async def run(self, term: int) -> None:
         """Reconcile until cancelled."""
+        async with self._store.subscribe(NODE, CLUSTER, inputs=self._inputs) as changes:
+            await self._keep_reconciling(changes, term)
+
+    def _inputs(self) -> tuple[object, ...]:
+        return _managers.of(self._store.snapshot), self._store.snapshot.cluster
+
+    async def _keep_reconciling(self, changes: Subscription, term: int) -> None:
         members: set[str] = set()
         while True:
             members |= self._store.raft.members.keys()
@@ -42,13 +59,21 @@ class ManagerReconciler:
             self._sessions.wake(earlier - members)  # removed here or by their own request, they may become workers now
             await self._correct_nodes(term)
             await self._pin_keys(term)
-            await asyncio.sleep(until_next(_INTERVAL_S))
+            intervals = _INTERVALS_AT_REST if self._is_at_rest() else 1
+            await changes.wait(until_next(intervals * _INTERVAL_S))
+
+    def _is_at_rest(self) -> bool:
+        """Say whether no manager is joining, leaving or away."""
+        raft = self._store.raft
+        settled = {key: (NodeRole.NODE_ROLE_MANAGER, api_address(member), "") for key, member in raft.members.items()}
+        return dict(_managers.of(self._store.snapshot)) == settled and not unlinked_managers(raft)
 
     def _members_to_remove(self) -> list[str]:
         snapshot, raft = self._store.snapshot, self._store.raft
         if snapshot.cluster is None:
             return []  # the bootstrap entry is not committed: no node exists yet
-        managers = {node.id for node in snapshot.nodes.values() if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
+        nodes = filter(None, map(snapshot.nodes.get, raft.members))
+        managers = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
         return sorted(raft.members.keys() - managers, key=lambda node_id: node_id == raft.node_id)  # ourselves last
 
     async def _remove(self, node_id: str) -> None:
@@ -64,10 +89,10 @@ class ManagerReconciler:
 
     async def _correct_nodes(self, term: int) -> None:
         """Write into each node where its manager's API is now, and that a manager that came back is linked again."""
-        raft = self._store.raft
+        snapshot, raft = self._store.snapshot, self._store.raft
         unlinked = unlinked_managers(raft)
         changes = ChangeSetBuilder()
-        for node in self._store.snapshot.nodes.values():
+        for node in filter(None, map(snapshot.nodes.get, sorted({*raft.members, *_managers.of(snapshot)}))):
             member = raft.members.get(node.id)
             address = "" if member is None else api_address(member)
             has_moved = node.manager_address != address and (address or node.spec.role == NodeRole.NODE_ROLE_WORKER)

@@ -1,7 +1,7 @@
 """What nodes and registries say about images, for the pure choice in `swarm_api.images.choice`."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Hashable
+from collections.abc import Callable, Collection, Coroutine, Hashable
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
@@ -24,13 +24,14 @@ from swarm_manager.errors import sentence
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.registries import trusted_node, working_nodes
 from swarm_manager.store.interface import Store
+from swarm_manager.store.managers import gone_managers
 
 T = TypeVar("T")
 
 _REGISTRY_TIMEOUT_S = 45.0  # a mirror that is silent must leave time for the registry
 _PLATFORMS_TIMEOUT_S = 5.0  # the digest is known by then, and a deploy can do without its platforms
 _NODE_TIMEOUT_S = 10.0
-_STRAGGLER_S = 0.3  # a manager that has just died still counts as ready, and must not hold up writes
+_STRAGGLER_S = 0.3  # a node that has just died still counts as ready, and must not hold up writes
 
 
 class UnansweredError(Exception):
@@ -40,9 +41,10 @@ class UnansweredError(Exception):
 class ImageFacts:
     """The `Facts` for one request. Each question is asked once, when the choice first needs its answer."""
 
-    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+    def __init__(self, store: Store, nodes: NodeCalls, has_session: Callable[[str], bool]) -> None:
         self._store = store
         self._nodes = nodes
+        self._has_session = has_session
         self._questions: dict[Hashable, asyncio.Task[Any]] = {}
         self._is_closed = False
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
@@ -106,7 +108,7 @@ class ImageFacts:
             if digest in self._claimed_platforms:
                 self._platforms[digest] = self._claimed_platforms[digest]
         if digest not in self._platforms:
-            self.copies(name)
+            self._answer(("platforms", name), lambda: self._ask_platforms(listed_name(name)), None)
         if digest not in self._platforms and not is_id and container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
             request = ResolveImageRequest(
                 image=f"{parse_image(container.image).repository}@{digest}",
@@ -146,30 +148,54 @@ class ImageFacts:
         return Resolved(found.digest)
 
     async def _ask_all(self, image: str) -> bool:
+        def patience(claims: sources.Claims, awaited: Collection[str]) -> float | None:
+            return self._straggler_s(awaited) if any(claims.values()) else None
+
         with suppress(TimeoutError):
             async with asyncio.timeout(_NODE_TIMEOUT_S):
-                claims = await sources.search(self._store.snapshot, self._nodes, image, self._claimed_platforms)
+                view = self._store.snapshot
+                claims = await sources.search(view, self._nodes, image, self._claimed_platforms, patience)
                 return any(claims.values())
         return self.is_reported(image)
 
+    async def _ask_platforms(self, pinned: str) -> None:
+        """A digest is the same image on every node, so the other managers are asked only if this one lacks it."""
+        own = {self._store.raft.node_id}.intersection(_managers(self._store.snapshot))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_STRAGGLER_S):
+                claims = await sources.survey(self._nodes, own, pinned, self._platforms)
+                if any(claims.values()):
+                    return
+        await self._ask_managers(pinned)
+
     async def _ask_managers(self, name: str) -> Copies | None:
-        view, claims = self._store.snapshot, dict[str, str]()
-        managers = [node.id for node in working_nodes(view) if sources.is_manager(node)]
+        view = self._store.snapshot
+        managers = _managers(view)
         expected = {node_id for node_id in managers if name in view.facts[node_id].images}
 
-        def is_enough() -> bool:
+        def is_enough(claims: sources.Claims) -> bool:
             return any(claims.values()) or (bool(claims) and expected.issubset(claims))
 
-        async def ask(node_id: str) -> None:
-            claims.update(await sources.survey(self._nodes, [node_id], name, self._platforms))
-            if is_enough() and not limit.expired():
-                limit.reschedule(asyncio.get_running_loop().time() + _STRAGGLER_S)
+        def patience(claims: sources.Claims, awaited: Collection[str]) -> float | None:
+            if not is_enough(claims):
+                return None
+            reported = {sources.reported_id(view, node_id, name) for node_id in awaited}
+            may_differ = not reported.issubset({"", *claims.values()})
+            return _STRAGGLER_S if may_differ else self._straggler_s(awaited)
 
         with suppress(TimeoutError):
-            async with asyncio.timeout(_NODE_TIMEOUT_S) as limit, asyncio.TaskGroup() as group:
-                for node_id in managers:
-                    group.create_task(ask(node_id))
-        return _copies(view, name, claims) if is_enough() else None
+            async with asyncio.timeout(_NODE_TIMEOUT_S):
+                claims = await sources.survey(self._nodes, managers, name, self._platforms, patience)
+                return _copies(view, name, claims) if is_enough(claims) else None
+        return None
+
+    def _straggler_s(self, node_ids: Collection[str]) -> float:
+        """How long to wait for these nodes when the choice can do without them."""
+        return 0.0 if gone_managers(self._store.raft, self._has_session).issuperset(node_ids) else _STRAGGLER_S
+
+
+def _managers(view: View) -> list[str]:
+    return [node.id for node in working_nodes(view) if sources.is_manager(node)]
 
 
 def _copies(view: View, name: str, claims: sources.Claims) -> Copies:

@@ -7,7 +7,7 @@ id that a name stands for on other nodes; docs/internals/design.md#image-distrib
 import asyncio
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 from google.protobuf.message import DecodeError
@@ -46,6 +46,8 @@ _REMEDY = "'swarm-cli image push' puts yours on the nodes"
 Claims = Mapping[str, str]
 #: What images are made for, by their digests; empty: the answer did not say.
 Platforms = dict[str, list[Platform]]
+#: Given the answers so far and the nodes that owe one: how many more seconds to wait; None for as long as it takes.
+Patience = Callable[[Claims, Collection[str]], float | None]
 
 
 def is_manager(node: Node) -> bool:
@@ -77,10 +79,18 @@ class Readers:
             yield
 
 
-async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str, platforms: Platforms | None = None) -> Claims:
+async def survey(
+    nodes: NodeCalls,
+    node_ids: Iterable[str],
+    name: str,
+    platforms: Platforms | None = None,
+    patience: Patience | None = None,
+) -> Claims:
     """Ask nodes which image they have under a name or an id. What they say of its platform is added to `platforms`."""
     claims: dict[str, str] = {}
     turns = asyncio.Semaphore(ASKED_AT_ONCE)
+    asked = list(node_ids)
+    awaited = set(asked)
 
     async def ask(node_id: str) -> None:
         with suppress(*NODE_ERRORS):
@@ -89,20 +99,28 @@ async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str, platforms
             claims[node_id] = found.id if is_digest(found.id) else ""
             if platforms is not None and claims[node_id]:
                 platforms[found.id] = known_platforms([*platforms.get(found.id, ()), found.platform])
+        awaited.discard(node_id)
+        wait_s = patience(claims, awaited) if patience else None
+        if wait_s is not None and not limit.expired():
+            limit.reschedule(asyncio.get_running_loop().time() + wait_s)
 
-    await asyncio.gather(*map(ask, node_ids))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(None) as limit:
+            await asyncio.gather(*map(ask, asked))
     return claims
 
 
-async def search(view: View, nodes: NodeCalls, image: str, platforms: Platforms | None = None) -> Claims:
+async def search(
+    view: View, nodes: NodeCalls, image: str, platforms: Platforms | None = None, patience: Patience | None = None
+) -> Claims:
     """Ask the managers and a few workers that have reported an image; if none of them has it, all other nodes."""
     name, working = listed_name(image), [node for node in view.nodes.values() if has_engine(node)]
     reporters = [node for node in working if name in view.facts[node.id].images]
     likely = {*some_of([node.id for node in reporters]), *(node.id for node in reporters if is_manager(node))}
-    claims = await survey(nodes, likely, name, platforms)
+    claims = await survey(nodes, likely, name, platforms, patience)
     if any(claims.values()):
         return claims
-    return await survey(nodes, (node.id for node in working if node.id not in likely), name, platforms)
+    return await survey(nodes, (node.id for node in working if node.id not in likely), name, platforms, patience)
 
 
 async def find_spares(view: View, nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:

@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
+from swarm_api.kinds import TASK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.node_kept_logs_pb2 import KeptLogsPart, ListKeptLogsRequest
 from swarm_api.objects_pb2 import Node, Task
@@ -60,14 +61,16 @@ class KeptLogFinder:
         while True:
             self._owners.clear()
             with contextlib.suppress(TooOldError):
-                async for batches in self._store.follow(self._store.snapshot.index):
+                async for batches in self._store.follow(self._store.snapshot.index, about=[TASK]):
                     for batch in batches:
                         for event in batch.events:
                             self._notice(event.new or event.old)
 
     async def find(self, request: ListKeptLogsRequest, *, has_other_logs: bool) -> Found:
         """Return the wanted logs. A reader who has something to read does not wait long for silent nodes."""
-        nodes = [node for node in self._store.snapshot.nodes.values() if self._may_have(node, request)]
+        members = self._store.snapshot.nodes
+        self._owners = {node_id: owners for node_id, owners in self._owners.items() if node_id in members}
+        nodes = [node for node in members.values() if self._may_have(node, request)]
         answers: dict[str, list[NodeLog]] = {}
         turn = asyncio.Semaphore(_AT_ONCE)
 

@@ -5,7 +5,6 @@ import ssl
 from contextlib import aclosing
 
 from google.protobuf.message import DecodeError
-from swarm_api._outgoing.rules import client_context
 from swarm_api.log_drain_pb2 import (
     GetLogDrainRequest,
     LogDrainChanged,
@@ -104,6 +103,6 @@ class LogDrainRpcs(ServicerBase):
 
 def _check_ca(ca_pem: str) -> None:
     try:
-        client_context(ca_pem)
+        ssl.create_default_context(cadata=ca_pem)
     except (ssl.SSLError, TypeError, ValueError):
         raise BadRequestError("The CA of the receiver is not a certificate in PEM format.") from None

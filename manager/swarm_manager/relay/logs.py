@@ -24,7 +24,7 @@ from swarm_api.containers_pb2 import (
     ReadLogsResponse,
 )
 from swarm_api.defaults import LOG_WINDOW
-from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.kinds import KINDS, SERVICE, TASK
 from swarm_api.states import is_over
 
 from swarm_manager.core.state.snapshot import View
@@ -38,7 +38,7 @@ from swarm_manager.rpc.status import status_of
 from swarm_manager.store.interface import Store
 from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
 
-_CONCERNS = frozenset({ObjectKind.OBJECT_KIND_TASK, ObjectKind.OBJECT_KIND_SERVICE})
+_CONCERNS = (TASK, SERVICE)
 
 
 class LogCall:
@@ -65,9 +65,9 @@ class LogCall:
             view = self._store.snapshot
             is_complete = await self._name_new(view, was_complete=is_complete)
             with contextlib.suppress(TooOldError):
-                async for batches in self._store.follow(view.index, idle_s=POLL_INTERVAL_S):
+                async for batches in self._store.follow(view.index, POLL_INTERVAL_S, about=_CONCERNS):
                     contact.check(has_news=bool(batches))
-                    if any(event.kind in _CONCERNS for batch in batches for event in batch.events):
+                    if any(KINDS[event.kind] in _CONCERNS for batch in batches for event in batch.events):
                         is_complete = await self._name_new(batches[-1].snapshot, was_complete=is_complete)
 
     async def _name_new(self, view: View, *, was_complete: bool) -> bool:

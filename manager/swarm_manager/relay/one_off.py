@@ -79,7 +79,7 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
     Raises RefusedError when it will not start.
     """
     said = ""
-    async for commits in store.follow(store.snapshot.index, idle_s=_SPEAK_AFTER_S):
+    async for commits in store.follow(store.snapshot.index, _SPEAK_AFTER_S, about=[service_id]):
         if service_id not in store.snapshot.services:
             raise RefusedError("the task was removed before it started")
         for task in store.snapshot.tasks_of_service(service_id).values():

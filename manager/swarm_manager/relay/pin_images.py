@@ -10,7 +10,7 @@ Theory of operation
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -38,9 +38,10 @@ _REPEAT_WITHIN_S = 30.0
 class PinImages:
     """A `Step` of control/preparation.py."""
 
-    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+    def __init__(self, store: Store, nodes: NodeCalls, has_session: Callable[[str], bool] = lambda _: True) -> None:
         self._store = store
         self._nodes = nodes
+        self._has_session = has_session
         self._pending: dict[tuple[str, str], tuple[ImageFacts, asyncio.TimerHandle]] = {}  # by caller and request
 
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
@@ -64,7 +65,7 @@ class PinImages:
 
     def _take_facts(self, key: tuple[str, str]) -> ImageFacts:
         if key not in self._pending:
-            return ImageFacts(self._store, self._nodes)
+            return ImageFacts(self._store, self._nodes, self._has_session)
         facts, expiry = self._pending.pop(key)
         expiry.cancel()
         return facts

@@ -15,7 +15,7 @@ from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
-from swarm_manager.errors import BadRequestError, ManagerError, TooOldError
+from swarm_manager.errors import BadRequestError, ManagerError
 from swarm_manager.relay.use_audit import UseAudit
 from swarm_manager.store.interface import Store
 
@@ -69,10 +69,10 @@ class SignalCall:
             return
         await answer_of(self.nodes, task.node_id, "PauseTask", PauseTaskRequest(task_id=task.id, paused=request.paused))
         # The caller's next command must not be told that a paused task runs.
-        with contextlib.suppress(TimeoutError, TooOldError):
-            async with asyncio.timeout(_REPORT_TIMEOUT_S):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_REPORT_TIMEOUT_S), self.store.subscribe(task.id) as changes:
                 while not self._is_reported(task.id):
-                    await anext(self.store.follow(self.store.snapshot.index))
+                    await changes.wait()
 
     def _is_reported(self, task_id: str) -> bool:
         task = self.store.snapshot.tasks.get(task_id)

@@ -36,6 +36,7 @@ from swarm_manager.errors import (
     UnavailableError,
     sentence,
 )
+from swarm_manager.pace import retry_pause_s
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.caller_proof import CallerProofs
 from swarm_manager.rpc.deadline import call_deadline
@@ -84,7 +85,8 @@ class Forwarder:
         Raises UnavailableError, JournalFullError, the leader's StatusError, or what `local` raises.
         """
         clock = asyncio.get_running_loop().time
-        give_up_at = clock() + self._no_leader_after_s
+        began = clock()
+        give_up_at = began + self._no_leader_after_s
         if deadline is not None:
             margin_s = max(_DEADLINE_MARGIN_S, (deadline - clock()) * _DEADLINE_MARGIN_SHARE)
             give_up_at = min(give_up_at, deadline - margin_s)
@@ -104,7 +106,8 @@ class Forwarder:
                 if in_doubt and is_full:
                     raise _doubtful(error) from error
                 raise
-            await asyncio.sleep(min(_POLL_INTERVAL_S, max(0.0, give_up_at - clock())))
+            pause_s = retry_pause_s(clock() - began, _POLL_INTERVAL_S)
+            await asyncio.sleep(min(pause_s, max(0.0, give_up_at - clock())))
 
     async def relay(
         self, caller: Caller, rule: Rule, request: bytes | AsyncIterator[bytes], deadline: float | None

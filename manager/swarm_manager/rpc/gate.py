@@ -86,7 +86,7 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         deadline = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
         if rule.request_streams:
             return caller, rule.path, await self._door.receive_stream(caller, rule.path, _complete(requests)), deadline
-        caller, request = await self._door.receive(caller, rule.path, partial(_only, requests))
+        caller, request = await self._door.receive(caller, rule.path, partial(_only, context))
         return caller, rule.path, request, deadline
 
 
@@ -101,17 +101,15 @@ def _end(context: Any, status: StatusError) -> None:
         context.set_trailing_metadata(status.trailing)
 
 
-async def _only(requests: AsyncIterator[bytes]) -> bytes:
+async def _only(context: Any) -> bytes:
     """The request of an RPC that has one; CancelledError when the client has gone before it was sent."""
-    messages: Any = aiter(requests)
     try:
-        async for request in messages:
-            return bytes(request)
+        request = await context.read()
     except grpc.aio.BaseError as error:
         raise asyncio.CancelledError from error
-    finally:
-        await messages.aclose()  # or gRPC would keep the call, with its request
-    raise StatusError(grpc.StatusCode.INVALID_ARGUMENT, "The call has no request.")
+    if not isinstance(request, bytes):
+        raise StatusError(grpc.StatusCode.INVALID_ARGUMENT, "The call has no request.")
+    return request
 
 
 async def _complete(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

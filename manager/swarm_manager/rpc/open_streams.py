@@ -20,6 +20,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
+from swarm_api.kinds import CLUSTER, GROUP, NODE, ROLE, USER
 from swarm_api.objects_pb2 import Cluster, Group, Node, Role, User
 
 from swarm_manager.core.state.diff import Event
@@ -33,6 +34,9 @@ LOOKS_WITHOUT_LEADER = 5
 
 #: Streams of one node or user at a time.  A node needs one for each command, log or connection of people on it.
 MAX_STREAMS = 2000
+
+#: The kinds of the changes for which `concerns_callers` can hold.
+KINDS_OF_CALLERS = (CLUSTER, NODE, USER, GROUP, ROLE)
 
 Admit = Callable[[Caller, Rule], Awaitable[object]]
 
@@ -135,9 +139,10 @@ class OpenStreams:
     async def follow(self, store: Store) -> None:
         """Review the streams after each commit that may concern them; runs until cancelled."""
         while True:
+            index = store.snapshot.index  # read first: a commit may come during the review
             await self.review()
             try:
-                async for batches in store.follow(store.snapshot.index):
+                async for batches in store.follow(index, about=KINDS_OF_CALLERS):
                     if any(concerns_callers(event) for batch in batches for event in batch.events):
                         await self.review()
             except TooOldError:

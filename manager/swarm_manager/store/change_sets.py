@@ -117,6 +117,8 @@ class ChangeSetBuilder:
         self.followers: set[str] = set()  # ids of the objects that need no permission (`follow`)
         self.mounts = MountTerms()  # for `control/admission.py`
         self.ignores_budgets = False  # nodes change whatever the disruption budgets say
+        self.is_rollback = False  # it passes whatever the quotas say
+        self.share_of_room = 0.0  # how much it takes of what its tightest limit leaves, from 0 to 1
 
     def create(self, obj: Any) -> None:
         """Store a new object."""

@@ -128,6 +128,10 @@ class ClusterClock:
         """A node's message had this time of its wall clock."""
         self._nodes.setdefault(node_id, deque(maxlen=_SAMPLES)).append(wall_ns - self._wall_ns())
 
+    def forget(self, node_id: str) -> None:
+        """Drop the samples of a node that was removed."""
+        self._nodes.pop(node_id, None)
+
     def _nodes_ahead_s(self) -> Mapping[str, float]:
         # A message that came late looks like a clock that is behind: of the last ones the smallest difference counts.
         ahead_ns = {node_id: min(samples, key=abs) for node_id, samples in list(self._nodes.items())}

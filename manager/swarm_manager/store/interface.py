@@ -1,6 +1,7 @@
 """The replicated store as the rest of the manager uses it (`replicated.py` implements it)."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -12,6 +13,7 @@ from swarm_manager.core.state.machine import Committed, Conflict, Outcome
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch
+from swarm_manager.store.subscriptions import Inputs, Subscription, Topic
 
 __all__ = ["Batch", "Committed", "Conflict", "MemberStatus", "Membership", "Outcome", "RaftView", "Store"]
 
@@ -26,6 +28,7 @@ class MemberStatus:
     reachable: bool | None  # None: this manager has no link to it, so it cannot tell
     unreachable_s: float = 0.0  # how long this manager has had no link to it
     certificate_der: bytes = b""  # what it shows on its link; empty without one
+    is_unheard: bool = False  # this manager leads, and has had no acknowledgement from it since the election
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,14 +87,19 @@ class Store(Protocol):
         large).
         """
 
-    def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
+    def subscribe(self, *topics: Topic, inputs: Inputs | None = None) -> AbstractAsyncContextManager[Subscription]:
+        """Let a loop that only reads the present state sleep until these topics change; see `subscriptions.py`."""
+
+    def follow(
+        self, after: int, idle_s: float | None = None, about: Iterable[Topic] = ()
+    ) -> AsyncIterator[Sequence[Batch]]:
         """The commits after index `after`, as they are applied; see `EventRing.follow`."""
 
     def recent(self, within_s: float) -> Sequence[Batch]:
         """Return the commits of the last seconds that are still remembered, the newest first."""
 
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
-        """The object as it was at that version of it; None when that is too long ago."""
+        """Return an earlier version of an object; None when it was replaced too long ago."""
 
 
 class Membership(Protocol):

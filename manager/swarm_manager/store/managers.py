@@ -1,5 +1,7 @@
 """What Raft and the state together say about the managers: addresses, reachability, and what a quorum needs."""
 
+from collections.abc import Callable
+
 from swarm_api import addresses
 from swarm_api.dispatcher_pb2 import ManagerPeer
 from swarm_api.objects_pb2 import Cluster, ManagerStatus, Node, Reachability
@@ -42,6 +44,12 @@ def reachability(raft: RaftView, node_id: str) -> Reachability.ValueType:
 def unlinked_managers(raft: RaftView) -> set[str]:
     """The ids of the managers to which this one has no link."""
     return {member.node_id for member in raft.members.values() if not member.reachable} - {raft.node_id}
+
+
+def gone_managers(raft: RaftView, has_session: Callable[[str], bool]) -> frozenset[str]:
+    """Return the nodes of which the leader has lost both the manager and the daemon. One alone may merely restart."""
+    silent = (member.node_id for member in raft.members.values() if member.reachable is False or member.is_unheard)
+    return frozenset(node_id for node_id in silent if node_id != raft.node_id and not has_session(node_id))
 
 
 def health(raft: RaftView) -> list[Health]:

@@ -10,10 +10,11 @@ Theory of operation
 """
 
 import asyncio
-import contextlib
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import AbstractAsyncContextManager
+from functools import partial
 from typing import TypeVar
 
 import structlog
@@ -46,6 +47,8 @@ from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.log_replay import replayed
+from swarm_manager.store.mailbox import Mailbox
+from swarm_manager.store.subscriptions import Inputs, Subscription, Topic
 
 T = TypeVar("T")
 _log = structlog.get_logger("store")
@@ -68,13 +71,13 @@ class NewerEntry(BaseException):
 class _Machine:
     """The state machine that Raft drives; everything but `dump`, `read` and `parts` runs on the Raft thread."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, mailbox: Mailbox) -> None:
         self.current = Snapshot()
         self.ring = EventRing()
         self.clock = ClusterClock()
-        self._loop = loop
+        self._mailbox = mailbox
         self._queue: deque[Batch | int] = deque()  # an int: the state jumped to this index
-        self._is_woken = False
+        self._is_posted = False
 
     def apply(self, index: int, term: int, payload: bytes) -> Outcome:  # noqa: ARG002 - Raft's interface
         try:
@@ -117,14 +120,13 @@ class _Machine:
 
     def _publish(self, news: Batch | int) -> None:
         self._queue.append(news)
-        if not self._is_woken:
-            self._is_woken = True
-            with contextlib.suppress(RuntimeError):  # the loop is closed, so there are no followers
-                self._loop.call_soon_threadsafe(self._take)
+        if not self._is_posted:
+            self._is_posted = True
+            self._mailbox.post(self._take)
 
     def _take(self) -> None:
         """On the loop: move the queue into the ring."""
-        self._is_woken = False
+        self._is_posted = False
         batches: list[Batch] = []
         while self._queue:
             news = self._queue.popleft()
@@ -146,7 +148,8 @@ class ReplicatedStore:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._machine = _Machine(self._loop)
+        self.mailbox = Mailbox(self._loop)
+        self._machine = _Machine(self.mailbox)
         self._replica: Replica | None = None
         self._viewed: RaftStatus | None = None
         self._view: RaftView
@@ -172,6 +175,12 @@ class ReplicatedStore:
             raise UnavailableError("This manager has not joined the others yet; try again in a moment.")
         return self._replica
 
+    async def _outcome(self, future: "Future[T]") -> T:
+        try:
+            return await self.mailbox.result_of(future)
+        except raft_errors.RaftError as error:
+            raise _translated(error) from error
+
     # ---------------------------------------------------------------------------------------- reading
 
     @property
@@ -186,12 +195,12 @@ class ReplicatedStore:
 
     async def read(self) -> Snapshot:
         """The state with every write that was acknowledged before the call."""
-        await _outcome(self._raft.read_index(READ_TIMEOUT_S))
+        await self._outcome(self._raft.read_index(READ_TIMEOUT_S))
         return self._machine.current
 
     async def catch_up(self) -> Snapshot:
         """The same on any manager; see `interface.Store`."""
-        await _outcome(self._raft.catch_up(READ_TIMEOUT_S))
+        await self._outcome(self._raft.catch_up(READ_TIMEOUT_S))
         return self._machine.current
 
     def is_revoked(self, node_id: str) -> bool:
@@ -210,16 +219,22 @@ class ReplicatedStore:
         node = state.nodes.get(node_id)
         return node is not None and node.spec.role == NodeRole.NODE_ROLE_WORKER
 
-    def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
+    def subscribe(self, *topics: Topic, inputs: Inputs | None = None) -> AbstractAsyncContextManager[Subscription]:
+        """Let a loop sleep until these topics change."""
+        return self._machine.ring.subscribe(*topics, inputs=inputs)
+
+    def follow(
+        self, after: int, idle_s: float | None = None, about: Iterable[Topic] = ()
+    ) -> AsyncIterator[Sequence[Batch]]:
         """The commits after index `after`, as they are applied."""
-        return self._machine.ring.follow(after, idle_s)
+        return self._machine.ring.follow(after, idle_s, about)
 
     def recent(self, within_s: float) -> Sequence[Batch]:
         """Return the latest commits; see `interface.Store`."""
         return self._machine.ring.since(ns(self.clock.read().now) - seconds_ns(within_s))
 
     def object_at(self, kind: int, object_id: str, version: int) -> Stored | None:
-        """The object as it was at that version of it; None when that is too long ago."""
+        """Return an earlier version of an object; None when it was replaced too long ago."""
         return self._machine.ring.object_at(kind, object_id, version)
 
     # ---------------------------------------------------------------------------------------- writing
@@ -233,7 +248,7 @@ class ReplicatedStore:
         self._record_events(change_set)
         payload = payload_of(change_set, self.snapshot)
         began = self._loop.time()
-        outcome = await _outcome(self._raft.propose(payload, term=term, timeout_s=PROPOSE_TIMEOUT_S))
+        outcome = await self._outcome(self._raft.propose(payload, term=term, timeout_s=PROPOSE_TIMEOUT_S))
         self.commits.add(self._loop.time() - began)
         if isinstance(outcome, Committed | Conflict):
             return outcome
@@ -269,8 +284,7 @@ class ReplicatedStore:
             self.clock.lead(state, rested=state.index <= self._last_on_disk)
         else:
             self.clock.stop_leading()
-        with contextlib.suppress(RuntimeError):  # the loop is closed: we are stopping
-            self._loop.call_soon_threadsafe(self._note_leadership, ready, term)
+        self.mailbox.post(partial(self._note_leadership, ready, term))
 
     def _note_leadership(self, ready: bool, term: int) -> None:
         self._leadership = (ready, term)
@@ -286,11 +300,11 @@ class ReplicatedStore:
 
     async def add_member(self, node_id: str, raft_address: str) -> None:
         """Add a manager; it votes once it has caught up."""
-        await _outcome(self._raft.add_member(node_id, raft_address))
+        await self._outcome(self._raft.add_member(node_id, raft_address))
 
     async def remove_member(self, node_id: str) -> None:
         """Remove a manager; returns when that is committed."""
-        await _outcome(self._raft.remove_member(node_id))
+        await self._outcome(self._raft.remove_member(node_id))
         for _ in range(_STATUS_TRIES):  # what `raft` shows follows at the end of the tick
             if node_id not in self._raft.status().members:
                 return
@@ -298,7 +312,7 @@ class ReplicatedStore:
 
     async def transfer_leadership(self, to: str | None = None) -> None:
         """Transfer the leadership; returns when this manager no longer leads."""
-        await _outcome(self._raft.transfer_leadership(to))
+        await self._outcome(self._raft.transfer_leadership(to))
 
 
 def _view_of(status: RaftStatus) -> RaftView:
@@ -310,6 +324,7 @@ def _view_of(status: RaftStatus) -> RaftView:
             node_id in status.connected,
             status.unreachable_s[node_id],
             status.certificates.get(node_id, b""),
+            is_unheard=node_id != status.node_id and status.match_index.get(node_id) == 0,
         )
         for node_id, address in status.members.items()
     }
@@ -326,13 +341,6 @@ def _view_of(status: RaftStatus) -> RaftView:
         removed=status.removed,
         superseded=status.superseded,
     )
-
-
-async def _outcome(future: "Future[T]") -> T:
-    try:
-        return await asyncio.wrap_future(future)
-    except raft_errors.RaftError as error:
-        raise _translated(error) from error
 
 
 def _translated(error: raft_errors.RaftError) -> ManagerError:

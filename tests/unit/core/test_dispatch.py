@@ -1,11 +1,15 @@
 """What nodes are sent: all they need, no secrets of others, and only when it concerns them."""
 
+import random
+
 import pytest
 from swarm_api.dispatcher_pb2 import SessionMessage
+from swarm_api.images.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, ObjectKind, Secret, Task, TaskStatus
 from swarm_api.types_pb2 import TaskState
 from swarm_manager.core.dispatch import (
+    NOTHING,
     Assignments,
     Differences,
     NodeAssignments,
@@ -13,7 +17,9 @@ from swarm_manager.core.dispatch import (
     assignments_for,
     stops_serving,
 )
+from swarm_manager.core.state.machine import apply
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.transaction import Transaction
 
 from tests.unit.core.simulated import SimulatedCluster, events_between, service_spec
@@ -158,6 +164,52 @@ def test_what_nodes_share_is_computed_once_and_reused_while_it_stays_the_same() 
     assert after.for_node("n3").shared[ingress.id] is part
     cluster.lose("n2")
     assert Assignments(cluster.snapshot, after).for_node("n3").shared[ingress.id] is not part
+
+
+def eventful_history() -> list[Snapshot]:
+    """Return all states of a cluster in which each kind of assignment comes, changes and goes."""
+    cluster = with_secret("db", "node.id != n3")
+    network = cluster.add_network("back")
+    login = Secret(id="login")
+    login.spec.annotations.name = login_name("", "docker.io")
+    login.spec.annotations.labels.update({REGISTRY_LABEL: "docker.io", USER_LABEL: "ann"})
+    web = service_spec("web", replicas=3, networks=(network,))
+    web.task.container.hostname = "{{.Node.Hostname}}"
+    web.task.container.secrets.add(secret_id="sec", secret_name="password")
+    web.endpoint.ports.add(target_port=80)
+    cluster.create(service_spec("cache", replicas=2, networks=(network,)))
+    cluster.create(web)
+    for number in (1, 2):
+        cluster.run()
+        secret, node = copy_of(cluster.snapshot.secrets["sec"]), copy_of(cluster.snapshot.nodes["n1"])
+        secret.spec.data = login.spec.data = b"x" * number
+        node.status.address, node.accepted.hostname = f"10.9.9.{number}", f"host{number}"
+        for changed in (secret, login, node):
+            cluster.put(changed)
+        web.endpoint.ports[0].published_port = 8000 + number
+        cluster.set_spec("web", web)
+    cluster.lose("n2")
+    for name in ("web", "db"):
+        cluster.run(30)
+        cluster.remove(name)
+    cluster.run(30)
+    states = [Snapshot()]
+    for index, entry in cluster.log:
+        states.append(apply(states[-1], index, entry)[0])
+    return states
+
+
+def test_assignments_are_the_same_from_whichever_state_they_are_continued() -> None:
+    states = eventful_history()
+    continued, sent = None, dict.fromkeys(("n1", "n2"), NOTHING)
+    kinds = set()
+    for state in [*states, *random.Random(1).choices(states, k=300)]:
+        continued = Assignments(state, continued)
+        for node_id, before in sent.items():
+            sent[node_id] = continued.for_node(node_id, before)
+            assert dict(sent[node_id]) == dict(assignments_for(state, node_id))
+            kinds |= {key.partition("/")[0] for key in sent[node_id]}
+    assert kinds == {"task", "secret", "config", "registry", "network", "gateway", "endpoint", "service", "port"}
 
 
 def test_a_report_that_changes_no_assignment_concerns_no_node() -> None:

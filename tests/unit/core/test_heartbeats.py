@@ -1,5 +1,7 @@
 """Heartbeats become rarer where there are very many nodes."""
 
+from collections import Counter
+
 from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
 from swarm_manager.core.cluster.heartbeats import MAX_AT_ONCE, down_after_ns, period_ns, until_next_ns
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -46,5 +48,8 @@ def test_a_heartbeat_that_is_a_little_early_does_not_bring_another_at_once() -> 
     assert next_beats(view_of(3, period_s=2), [11.875]) == [14]
 
 
-def test_many_nodes_stay_spread() -> None:
-    assert next_beats(view_of(MAX_AT_ONCE + 1), [10.25, 10.5]) == [11.25, 11.5]
+def test_many_nodes_are_heard_in_groups_and_hardly_later_than_after_a_period() -> None:
+    heard_s = [10 + number / 500 for number in range(500)]
+    again_s = next_beats(view_of(500), heard_s)
+    assert list(Counter(round(at_s * 1000) % 1000 for at_s in again_s).values()) == [MAX_AT_ONCE] * 10
+    assert all(0.9 < again - heard < 1.011 for heard, again in zip(heard_s, again_s, strict=True))

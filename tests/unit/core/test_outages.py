@@ -23,6 +23,7 @@ from swarm_manager.control.services import _restart_tasks
 from swarm_manager.core import planner
 from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports, node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
@@ -260,6 +261,49 @@ def test_reboots_neither_use_up_attempts_nor_give_them_back(mode: str) -> None:
     cluster.end_task(cluster.running("db")[0])
     cluster.run(60)
     assert progress(cluster.snapshot, "s-db").verdict == ServiceProgress.VERDICT_FAILED
+
+
+@pytest.mark.parametrize(("mode", "good_start"), list(zip(MODES, (0, 13, 13, 0), strict=True)))
+def test_many_attempts_are_counted_exactly_with_a_short_history(mode: str, good_start: int) -> None:
+    spec = pinned("db", mode=mode)
+    spec.task.restart.max_attempts = 15
+    spec.task.restart.window.seconds = 300
+    cluster = cluster_with(spec)
+    settings = copy_of(cluster.snapshot.cluster)
+    settings.version = "0.4"
+    cluster.put(settings)
+    for start in range(good_start + 16):
+        if start == good_start:
+            cluster.run(300)
+        if start % 6 == 5:
+            interrupt(cluster, "db")
+            cluster.run(1)
+        cluster.end_task(cluster.running("db")[0])
+        cluster.run(61)
+        assert len(cluster.snapshot.tasks_of_service("s-db")) <= 11
+    assert progress(cluster.snapshot, "s-db").verdict == ServiceProgress.VERDICT_FAILED
+
+
+def test_a_restart_gives_back_attempts_whose_tasks_were_deleted() -> None:
+    spec = pinned("db")
+    spec.task.restart.max_attempts = 12
+    cluster = cluster_with(spec)
+    settings = copy_of(cluster.snapshot.cluster)
+    settings.version = "0.4"
+    cluster.put(settings)
+
+    def crash(times: int) -> None:
+        for _ in range(times):
+            cluster.end_task(cluster.running("db")[0])
+            cluster.run(61)
+
+    crash(3)
+    cluster.put(restarted(cluster.service("db"), "ann", cluster.now))
+    cluster.run(61)
+    crash(12)
+    assert cluster.running("db")
+    crash(1)
+    assert not cluster.running("db")
 
 
 def test_a_reboot_does_not_fail_an_update() -> None:

@@ -60,6 +60,8 @@ class Watched(SimulatedCluster):
             self.reader.apply(b"".join(shown_changes(changed, EVERYTHING)))
         fresh = self.opened_by(EVERYTHING)
         assert (self.reader.rows, self.reader.problems) == (fresh.rows, fresh.problems)
+        unwatched = next_picture(Picture(), self.moment()._replace(is_watched=False))
+        assert unwatched.findings == self.picture.findings
         assert all(problem.reason and problem.remedy.action for problem in fresh.problems)
         if fresh.titles != self.history[-1]:
             self.history.append(fresh.titles)

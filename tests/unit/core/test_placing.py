@@ -16,7 +16,7 @@ from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_de
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS, timestamp
-from swarm_manager.core.state.transaction import Transaction
+from swarm_manager.core.state.transaction import ADDRESS_REST_NS, Transaction
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -106,6 +106,16 @@ def put_task(txn: Transaction, task_id: str, address: str, state: int = TaskStat
     task.status.state = state
     task.networks.add(network_id="net", address=address)
     txn.put(ObjectKind.OBJECT_KIND_TASK, task)
+
+
+def test_freed_addresses_are_remembered_while_they_rest_and_not_forever() -> None:
+    txn, _ = networked()
+    addresses = [f"10.0.0.{number}" for number in range(200)]
+    for count, address in enumerate(addresses, 1):
+        txn.clock_ns += ADDRESS_REST_NS // 10
+        put_task(txn, address, address)
+        put_task(txn, address, address, TaskState.TASK_STATE_FAILED)
+        assert set(addresses[:count][-10:]) <= set(txn.freed_addresses["net"]) <= set(addresses[:count][-20:])
 
 
 def test_a_freed_address_is_reused_last() -> None:

@@ -355,3 +355,12 @@ def test_many_dirty_services_take_several_plans() -> None:
     assert now | later == services | {"n1"}
     assert "n1" in now
     assert planner.split_dirty(cluster.snapshot, services, max_tasks=9) == (services, set())
+
+
+def test_tasks_that_are_yet_to_be_created_count_for_the_size_of_a_plan() -> None:
+    cluster = SimulatedCluster("n1")
+    for name in ("a", "b", "c"):
+        cluster.create(service_spec(name, replicas=3))
+    assert not cluster.snapshot.tasks
+    now, later = planner.split_dirty(cluster.snapshot, set(cluster.snapshot.services), max_tasks=4)
+    assert (len(now), len(later)) == (2, 1)

@@ -1,6 +1,7 @@
 """A store without Raft: the real state machine, applied at once."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from typing import TypeVar
 
@@ -22,6 +23,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder, payload_of, record
 from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
 from swarm_manager.store.interface import MemberStatus, RaftView
+from swarm_manager.store.subscriptions import Inputs, Subscription, Topic
 
 M = TypeVar("M", bound=Message)
 _TOKENS = [str(JoinToken(bytes(32), digit * 25)) for digit in "ab"]
@@ -92,8 +94,13 @@ class MemoryStore:
             change.ClearField("expected_version")
         assert isinstance(self.apply(edit.change_set), Committed)
 
-    def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:
-        return self.ring.follow(after, idle_s)
+    def subscribe(self, *topics: Topic, inputs: Inputs | None = None) -> AbstractAsyncContextManager[Subscription]:
+        return self.ring.subscribe(*topics, inputs=inputs)
+
+    def follow(
+        self, after: int, idle_s: float | None = None, about: Iterable[Topic] = ()
+    ) -> AsyncIterator[Sequence[Batch]]:
+        return self.ring.follow(after, idle_s, about)
 
     def recent(self, within_s: float) -> Sequence[Batch]:
         return self.ring.since(0)

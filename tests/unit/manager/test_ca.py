@@ -106,6 +106,9 @@ async def test_no_more_machines_join_when_many_have_not_reported(rpcs: CaRpcs, s
         except RefusedError as error:
             assert "node rm" in str(error) and "--rotate" in str(error)
             break
+        overdue = copy_of(store.snapshot.nodes[latest.node_id])
+        overdue.status.since.seconds -= 60  # near the limit, a join waits for nodes that may yet report
+        store.put(overdue)
     assert len(store.snapshot.nodes) < 1000
     reported = copy_of(store.snapshot.nodes[latest.node_id])
     reported.status.state = NodeState.NODE_STATE_READY

@@ -28,6 +28,7 @@ OLD_ID = "0123456789ab"
 ROUTE = {"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`shop.example.com`)"}
 NAMESPACES = {"bob": ["shop"], "eve": ["shop-eu"], "both": ["shop", "shop-eu"]}
 BOB, EVE, BOTH = (Caller(USER, name, proof=b"a certificate") for name in NAMESPACES)
+IN_THE_NAMESPACE = [(BOB, "shop-web-1"), (BOB, "shop_web"), (LOCAL_ADMIN, "shop_web")]
 
 
 class Projects(Cluster):
@@ -87,6 +88,12 @@ class Projects(Cluster):
     def set_policy(self, namespace, policy):
         changed = copy_of(self.store.snapshot.cluster)
         changed.spec.namespace_policies.add(namespace=namespace, policy=policy)
+        self.store.put(changed)
+
+    def set_quota(self, **limits):
+        changed = copy_of(self.store.snapshot.cluster)
+        del changed.spec.namespace_quotas[:]
+        changed.spec.namespace_quotas.add(namespace="shop", **limits)
         self.store.put(changed)
 
 
@@ -191,6 +198,37 @@ async def test_a_recreate_stays_under_the_policy_of_the_namespace(cluster, calle
     assert cluster.get(name).task.restricted
     assert not await cluster.rename(name, temporary)
     assert not await cluster.add(name)
+
+
+def with_memory(mebibytes):
+    return {"limits": {"memory_bytes": mebibytes << 20}}
+
+
+@pytest.mark.parametrize(("caller", "name"), IN_THE_NAMESPACE)
+async def test_a_recreate_gets_the_default_memory_limit_and_needs_no_second_share(cluster, caller, name):
+    cluster.by(caller).set_quota(max_replicas=1, max_memory_bytes=64 << 20, default_memory_bytes=64 << 20)
+    temporary = f"{OLD_ID}_{name}"
+    assert not await cluster.add(name)
+    assert not await cluster.start(name)
+    assert not await cluster.add(temporary)
+    assert not await cluster.ask(pb.RemoveContainerRequest(container=name, force=True))
+    assert not await cluster.rename(temporary, name)
+    assert not await cluster.start(name)
+    assert cluster.get(name).task.spec.resources.limits.memory_bytes == 64 << 20
+
+
+@pytest.mark.parametrize(("caller", "name"), IN_THE_NAMESPACE)
+@pytest.mark.parametrize(
+    ("quota", "asked", "words"),
+    [(200, 300, "--max-memory 300m"), (80, 100, "--max-memory 100m"), (200, 0, "replicas of shop_web")],
+)
+async def test_a_recreate_that_could_not_start_is_refused_while_the_old_one_runs(
+    cluster, caller, name, quota, asked, words
+):
+    await cluster.by(caller).add(name, resources=with_memory(100))
+    assert not await cluster.start(name)
+    cluster.set_quota(max_memory_bytes=quota << 20)
+    assert words in await cluster.add(f"{OLD_ID}_{name}", resources=with_memory(asked))
 
 
 @pytest.mark.parametrize(

@@ -172,6 +172,27 @@ class TestPlanning:
         await until(lambda: len(running(store)) == 3)
         loop.cancel()
 
+    @pytest.mark.parametrize(
+        ("link", "sessions", "constraint", "nodes"),
+        [
+            ({"reachable": False}, {"m1"}, None, {"m1"}),
+            ({"reachable": True, "is_unheard": True}, {"m1"}, None, {"m1"}),  # its machine lost power
+            ({"reachable": False}, {"m1", "m2"}, None, {"m1", "m2"}),  # only its manager restarts
+            ({"reachable": True}, set(), None, {"m1", "m2"}),  # no node has found the new leader yet
+            ({"reachable": False}, {"m1"}, "node.id==m2", {"m2"}),
+        ],
+    )
+    async def test_tasks_avoid_a_manager_that_is_gone_but_not_down_yet(self, store, link, sessions, constraint, nodes):
+        store.put(node("m2", NodeRole.NODE_ROLE_MANAGER))
+        store.members["m2"] = MemberStatus("m2", "10.0.0.2:2378", voter=True, **link)
+        service = web(2)
+        service.spec.task.placement.constraints.extend(filter(None, [constraint]))
+        store.put(service)
+        loop = asyncio.ensure_future(PlannerLoop(store, has_session=sessions.__contains__).run(store.term))
+        await until(lambda: len(running(store)) == 2)
+        loop.cancel()
+        assert {task.node_id for task in running(store)} == nodes
+
     @pytest.mark.usefixtures("planning")
     async def test_creation_to_assignment_is_one_more_commit(self, store: MemoryStore) -> None:
         before = len(store.proposed)

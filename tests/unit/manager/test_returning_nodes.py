@@ -244,3 +244,28 @@ async def test_a_node_that_keeps_changing_leaves_no_service_unplanned(monkeypatc
     await until(lambda: len(planned) >= 20)
     planning.cancel()
     assert set().union(*planned) >= set(scene.store.snapshot.services)
+
+
+async def test_new_and_waiting_tasks_take_several_plans(monkeypatch):
+    scene = Scene()
+    for name in "abc":
+        spec = service_spec(name, replicas=4)
+        spec.task.placement.constraints.append("node.hostname==nowhere")
+        scene.cluster.create(spec)
+    scene.store.put(*(service for service in scene.cluster.snapshot.services.values()))
+    considered, place = [], planner._place
+
+    def counting_place(txn, waiting):
+        considered.append(len(waiting))
+        return place(txn, waiting)
+
+    monkeypatch.setattr(planner_loop, "TASKS_AT_ONCE", 4)
+    monkeypatch.setattr(planner, "_place", counting_place)
+    loop = planner_loop.PlannerLoop(scene.store)
+    planning = asyncio.create_task(loop.run(scene.store.term))
+    await until(lambda: len(scene.store.snapshot.unassigned) == 12 and not loop._dirty)
+    before = sum(considered)
+    loop._mark({"n1"})
+    await until(lambda: sum(considered) >= before + 12)
+    planning.cancel()
+    assert max(considered) == 4

@@ -57,7 +57,7 @@ async def opened(
     disk = open_folder(folder / "raft", key_file)
     tls = TlsIdentity("m1", "c1", role=identity.ROLE_RAFT)
     tls.replace(credentials())
-    replica = Replica(config, store.machine, tls, disk=disk, on_broken=on_broken)
+    replica = Replica(config, store.machine, tls, disk=disk, on_broken=on_broken, applying=store.mailbox.collecting)
     store.attach(replica)
     try:
         yield store, replica

@@ -16,10 +16,13 @@ from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Cluster, Service, Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
+from swarm_api.states import is_at_rest
 
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.transaction import Transaction
 
 PROJECT_LABEL = "com.docker.compose.project"
 _TEMPORARY = re.compile("(?P<old_id>[0-9a-f]{12})_(?P<name>.+)")
@@ -69,6 +72,32 @@ def are_old_and_new(first: Service, second: Service) -> bool:
     temporary = _TEMPORARY.fullmatch(other)
     is_of_project = "" != project_of(first.spec.task) == project_of(second.spec.task)
     return is_of_project and temporary is not None and temporary["name"] == final
+
+
+def final_name(spec: ServiceSpec) -> str:
+    """Return the name that the service has once compose has finished a recreate; for any other, its own."""
+    name, shown = spec.annotations.name, spec.task.standalone.shown_name
+    temporary = _TEMPORARY.fullmatch(shown or name)
+    if temporary is None or not project_of(spec.task):
+        return name
+    return re.sub(f"[._]{temporary['old_id']}$", "", name) if shown else temporary["name"]
+
+
+def end_of_recreate(view: View, new: Service) -> tuple[View, Service] | None:
+    """Return the state once compose has removed the running container that a new one replaces, and what it starts.
+
+    None if the service is not new, or replaces no running container.
+    """
+    name = final_name(new.spec)
+    old = None if new.id in view.services else view.named(SERVICE, name)
+    if old is None or not are_old_and_new(old, new) or is_at_rest(old):
+        return None
+    without_old = Transaction(view)
+    without_old.delete(SERVICE.number, old.id)
+    started = copy_of(new)
+    started.spec.annotations.name = name
+    started.run.number = 1
+    return without_old, started
 
 
 def _service_name(asked: str, project: str, cluster: Cluster | None, allowed: Grants) -> str:

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
+from swarm_api.control_pb2 import GetInfoResponse
 from swarm_api.kinds import NETWORK, SERVICE, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import NodeDescription, Service, Volume
@@ -37,6 +38,7 @@ _QUOTING_NODES = {
     "Judgement": ("reason",),
 }
 _NETWORK_NAME = re.compile(r"(?<=[Nn]etwork )[\w.-]*\w")
+_NAMESPACE_NAME = re.compile(r"(?<=B in namespace )[^\s,)]+")  # after its size
 #: One of the sentences that end a proxy's problem, with its host name.
 _UNSERVED_HOST = re.compile(
     r"The (?:route|certificate) for (\S+) is (?:closed|not used): .*?(?= The (?:route|certificate) for |$)"
@@ -79,6 +81,8 @@ class _Filter:
             self._filter_settings(message)
         elif isinstance(message, Volume):
             self._filter_users(message)
+        elif isinstance(message, GetInfoResponse):
+            _keep(message.quotas, lambda usage: self._concerns_user(usage.quota.namespace))
         for field, value in message.ListFields():
             if field.name in _QUOTING_NODES.get(message.DESCRIPTOR.name, ()):
                 _rewrite(message, field.name, self._without_names)
@@ -103,11 +107,12 @@ class _Filter:
         """Keep the policies that apply to the user. Who may change settings sends them back, and needs all."""
         if self._allowed.may_some("update", "cluster"):
             return
-        own = [names.namespace for names in self._allowed.names_for("get", SERVICE.noun)]
-        _keep(
-            settings.namespace_policies,
-            lambda policy: any(is_in(policy.namespace, name) or is_in(name, policy.namespace) for name in own),
-        )
+        _keep(settings.namespace_policies, lambda policy: self._concerns_user(policy.namespace))
+        _keep(settings.namespace_quotas, lambda quota: self._concerns_user(quota.namespace))
+
+    def _concerns_user(self, namespace: str) -> bool:
+        own = (names.namespace for names in self._allowed.names_for("get", SERVICE.noun))
+        return any(is_in(namespace, name) or is_in(name, namespace) for name in own)
 
     def _filter_users(self, volume: Volume) -> None:
         for copy in (*volume.data, *volume.displaced):
@@ -125,6 +130,10 @@ class _Filter:
             is_name = "_" in word or self._view.named(NETWORK, word) is not None  # events outlive their networks
             return "(hidden)" if is_name and not self._allowed.may("get", NETWORK.noun, word) else word
 
+        def shown_namespace(match: re.Match[str]) -> str:
+            return match[0] if self._sees_service(match[0]) else "(hidden)"
+
+        text = _NAMESPACE_NAME.sub(shown_namespace, text)
         return _NETWORK_NAME.sub(shown_network, _UNSERVED_HOST.sub(shown_host, text))
 
     @cached_property

@@ -60,6 +60,13 @@ def conditions(picture: Picture) -> dict[str, Alert]:
     }
 
 
+def has_same_conditions(old: Picture, new: Picture) -> bool:
+    """Say whether `conditions` surely returns the same for both."""
+    is_same_state = old.moment.view is new.moment.view and old.moment.managers == new.moment.managers
+    depends_on_time = any(service_id in new.moment.view.route_services for service_id in new.unquiet)
+    return is_same_state and old.findings is new.findings and old.services is new.services and not depends_on_time
+
+
 def _alert(view: View, problem: Problem, scope: Scope) -> Alert:
     reason = problem.reason
     if problem.kind == "node_down" and (tasks := sum(map(is_live, view.tasks_on_node(problem.node_id).values()))):
@@ -90,7 +97,7 @@ def plain_line(text: str) -> str:
 
 def _missing_replicas(picture: Picture) -> Iterator[Finding]:
     """Yield the services that lack tasks for a reason that is no problem at first, such as a pull."""
-    for service_id, part in picture.services.items():
+    for service_id, part in picture.unquiet.items():
         if part.findings or not part.waits_at:
             continue
         (row,) = OverviewChange.FromString(part.rows[SERVICE.noun][service_id]).services

@@ -1,6 +1,7 @@
 """The condition that a route has no task. The overview shows only its cause, as a problem of the service or a node."""
 
 from collections.abc import Iterator
+from itertools import chain
 
 from swarm_api.alert_state_pb2 import RouteFault
 from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_NONE
@@ -30,7 +31,7 @@ def _of_each_route(picture: Picture) -> Iterator[Finding]:
     """Yield a finding for each route without a ready task, unless its service is stopped or still starting."""
     table = route_table(picture.moment.view)
     hidden = hidden_by(table)
-    for route in table.routes.values():
+    for route in chain.from_iterable(map(table.of_service, picture.unquiet)):
         needs_task = route.service_id and not (route.closed or route.route.HasField("redirect") or route.id in hidden)
         if needs_task and (fault := _lack_of_tasks(picture, route)) is not None:
             yield fault_finding(picture.moment.view, route, fault)

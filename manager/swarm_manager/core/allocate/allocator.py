@@ -39,12 +39,10 @@ from swarm_manager.core.routes.declared import is_routed, may_borrow_hosts
 from swarm_manager.core.state.objects import copy_of, port_key
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.transaction import ADDRESS_REST_NS
 
 #: A virtual IP leaves room for one task and the gateway of its node: DNS answers for a service without one, too.
 _KEPT_FOR_TASKS = 2
-#: How long an address stays free after a task: its container may still be stopping, and others may remember it.
-_REST_NS = 10 * SECOND_NS
 #: Smaller ones that workers report are not believed.
 _MIN_PATH_MTU = 1200
 
@@ -271,11 +269,11 @@ def _address_for_task(txn: PlanningTransaction, network: Network, task: Task) ->
 
 def _rested_address(txn: PlanningTransaction, network: Network, keep_free: int) -> str | None:
     """A free address that no task had a moment ago. Without one, the network is planned again when one has rested."""
-    rested_since_ns = txn.now_ns - _REST_NS
+    rested_since_ns = txn.now_ns - ADDRESS_REST_NS
     address = free_address(txn, network, keep_free, rested_since_ns)
     freed = txn.freed_addresses.get(network.id)
     if address is None and freed:
         resting = (at_ns for at_ns in freed.values() if at_ns > rested_since_ns)
         if (first_ns := min(resting, default=None)) is not None:
-            txn.wake(network.id, first_ns + _REST_NS)
+            txn.wake(network.id, first_ns + ADDRESS_REST_NS)
     return address

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable
 from ipaddress import IPv4Network
 
 from swarm_api.defaults import ATTACHABLE_PREFIX_LENGTH
+from swarm_api.kinds import NETWORK
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, Network, NetworkAttachment, Task
 from swarm_api.spec.networks import is_macvlan
 
@@ -19,14 +20,17 @@ from swarm_manager.core.allocate.addresses import (
     reserved_addresses,
     usable_range,
 )
+from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
+_ON_EVERY_NODE = Excerpts(NETWORK, lambda network: is_on_every_node(network) or None)
+
 
 def networks_on_every_node(view: View) -> list[Network]:
     """The networks that all nodes take part in, with or without a task: ingress and the attachable ones."""
-    return [network for network in view.networks.values() if is_on_every_node(network)]
+    return [view.networks[network_id] for network_id in _ON_EVERY_NODE.of(view)]
 
 
 def is_on_every_node(network: Network) -> bool:

@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import ipaddress
 from collections.abc import Iterator
+from functools import lru_cache
 
 from swarm_api.defaults import ADDRESS_POOLS, SUBNET_PREFIX_LENGTH
 from swarm_api.dual_stack import EXTRA_BITS
@@ -121,19 +122,26 @@ def _span(network: ipaddress.IPv4Network) -> tuple[int, int]:
     return first, first + network.num_addresses
 
 
-def _taken(view: View, new: Network) -> Iterator[tuple[int, int]]:
+def _taken(view: View, new: Network) -> list[tuple[int, int]]:
     """The address ranges of the other networks, also where only tunnels mix them up, and the addresses of the nodes."""
+    taken: list[tuple[int, int]] = []
     for network in view.networks.values():
         if network.subnet and network.id != new.id:
-            start, stop = _span(tunnel_subnet(ipaddress.IPv4Network(network.subnet, strict=False)))
-            yield from ((start - shift, stop - shift) for shift in range(0, 2**32, ALL_TUNNELS.num_addresses))
+            taken += _spans_with_aliases(network.subnet)
     if is_macvlan(new.spec):  # the nodes are in it
-        return
+        return taken
     floating = [address.spec.address for address in view.cluster.floating_addresses] if view.cluster else []
     for address in (*floating, *(node.status.address for node in view.nodes.values())):
         with contextlib.suppress(ValueError):  # a host name, or no address yet
             number = int(ipaddress.IPv4Address(address))
-            yield number, number + 1
+            taken.append((number, number + 1))
+    return taken
+
+
+@lru_cache(maxsize=16_384)
+def _spans_with_aliases(subnet: str) -> tuple[tuple[int, int], ...]:
+    start, stop = _span(tunnel_subnet(ipaddress.IPv4Network(subnet, strict=False)))
+    return tuple((start - shift, stop - shift) for shift in range(0, 2**32, ALL_TUNNELS.num_addresses))
 
 
 def _first_gap(pool: ipaddress.IPv4Network, prefix_length: int, taken: list[tuple[int, int]]) -> str | None:

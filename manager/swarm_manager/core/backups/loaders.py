@@ -19,7 +19,7 @@ from swarm_api.spec.written_data import is_of_one_task, written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
 
 from swarm_manager.core.backups.databases import recipe_env
-from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
+from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring
 from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import copy_on
@@ -67,7 +67,7 @@ def loads_live(restore: BackupRestore) -> bool:
 
 def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
     """Return the loader of the series' dumps; None if no service has a `load` that works without network."""
-    covered = next((found for found in covered_copies(view) if found.series and found.series.id == series.id), None)
+    covered = copy_of_series(view, series)
     return loader_for(view, covered, node_id) if covered else None
 
 

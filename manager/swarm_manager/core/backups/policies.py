@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 
 from swarm_api.backup_state_pb2 import BackupSeries, CopyMark
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
@@ -25,6 +25,7 @@ from swarm_manager.core.schedule.copies import Copy, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
 from swarm_manager.core.schedule.folders import folder_user
 from swarm_manager.core.schedule.volume_work import is_restoring as is_restoring
+from swarm_manager.core.state.derived import Excerpts, Lookup
 from swarm_manager.core.state.snapshot import View
 
 
@@ -52,20 +53,62 @@ class Covered:
         return mark_of(self.copy)
 
 
+def _what_backups_read(service: Service) -> tuple[object, ...] | None:
+    spec = admitted_spec(service)
+    if not (spec.task.container.mounts or spec.backups or service.spec.backups):
+        return None
+    return (
+        name_of(service),
+        service.pending_delete,
+        list(spec.task.container.mounts),
+        list(spec.backups),
+        list(service.spec.backups),
+        list(service.spec.recreations),
+    )
+
+
+_services_with_data = Excerpts(SERVICE, _what_backups_read)
+_series_by_name = Lookup(BACKUP_SERIES, lambda series: [name_of(series)])
+
+
+def services_with_data(view: View) -> list[Service]:
+    """Return the services that mount something, or ask for backups."""
+    return [view.services[service_id] for service_id in _services_with_data.of(view)]
+
+
+def backup_inputs(view: View) -> tuple[object, ...]:
+    """Return objects that are replaced when the data, their policies or their backups change.
+
+    Which replica stands for all follows from tasks, so those who go by this also look now and then.
+    """
+    return view.cluster, view.backup_targets, view.backup_series, view.volumes, _services_with_data.of(view)
+
+
 def covered_copies(view: View) -> list[Covered]:
     """Return every copy that has or had local data, sorted by name. Of replicated data, return only one."""
     series_by_name: dict[str, list[BackupSeries]] = defaultdict(list)
     for series in view.backup_series.values():
         series_by_name[name_of(series)].append(series)
     volumes = {name_of(volume): volume for volume in view.volumes.values()}
-    found: list[Covered] = []
-    for name, volume in sorted(volumes.items()):
-        if not has_options(volume) and not is_removed(volume):
-            series_by_node = series_of_copies(volume, _candidates(view, volume, series_by_name[name]))
-            copies = filter(holds_data, volume.data)
-            covered = (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies)
-            found += _one_if_replicated(view, list(filter(None, covered)), series_by_name[name])
-    return found
+    return [covered for name in sorted(volumes) for covered in _copies_of(view, volumes[name], series_by_name[name])]
+
+
+def copy_of_series(view: View, series: BackupSeries) -> Covered | None:
+    """Return the copy whose backups the series has."""
+    if (volume := view.named(VOLUME, name_of(series))) is not None:
+        copies = _copies_of(view, volume, _series_by_name.find(view, name_of(series)))
+    else:  # an anonymous volume may continue it under another name
+        copies = covered_copies(view)
+    return next((covered for covered in copies if covered.series and covered.series.id == series.id), None)
+
+
+def _copies_of(view: View, volume: Volume, named: list[BackupSeries]) -> list[Covered]:
+    if has_options(volume) or is_removed(volume):
+        return []
+    named = sorted(named, key=lambda series: series.id)
+    series_by_node = series_of_copies(volume, _candidates(view, volume, named))
+    covered = (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in filter(holds_data, volume.data))
+    return _one_if_replicated(view, list(filter(None, covered)), named)
 
 
 def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
@@ -95,7 +138,7 @@ def paths_without_target(view: View, spec: ServiceSpec) -> list[str]:
 
 def series_named(view: View, name: str) -> list[BackupSeries]:
     """Return the series of all copies of a volume or folder."""
-    named = (series for series in view.backup_series.values() if name_of(series) == data_name(name))
+    named = _series_by_name.find(view, data_name(name))
     return sorted(named, key=lambda series: (series.spec.node_name, series.id))
 
 

@@ -11,7 +11,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.backups.databases import recipe_env
-from swarm_manager.core.backups.policies import Covered, covered_copies
+from swarm_manager.core.backups.policies import Covered, copy_of_series
 from swarm_manager.core.backups.runs import obstacles, tasks_with
 from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
 from swarm_manager.core.state.policies import policy_of
@@ -24,7 +24,7 @@ class BackupError(Exception):
 
 def ready_copy(view: View, series: BackupSeries) -> Covered:
     """Return the copy that the series' run is to read, or raise BackupError."""
-    covered = next((found for found in covered_copies(view) if found.series and found.series.id == series.id), None)
+    covered = copy_of_series(view, series)
     if covered is None or covered.copy.node_id != series.spec.node_id:
         raise BackupError("The data were moved or removed before the backup began; run it again.")
     if why := next(obstacles(view, covered), None):

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.spec.crontab import next_after, parse_crontab
@@ -15,9 +16,15 @@ _GRACE_S = 2 * 3600  # covers those retries
 _PERIODS = {"hourly": "%Y%j%H%z", "daily": "%Y%j", "weekly": "%G%V", "monthly": "%Y%m", "yearly": "%Y"}
 
 
+@lru_cache(maxsize=4096)  # each pass over the series asks the same again
 def next_time_s(expression: str, time_zone: str, after_s: int, zones: Zones) -> int:
     """Return the first time of a valid schedule after `after_s`."""
     return next_after(parse_crontab(expression), after_s, zones(time_zone) or UTC) or _NEVER_S
+
+
+def until_next_minute_s(now_s: float) -> float:
+    """Return how long no schedule can become due."""
+    return 60 - now_s % 60
 
 
 def due_s(series: BackupSeries, policy: BackupPolicy, zones: Zones) -> int:

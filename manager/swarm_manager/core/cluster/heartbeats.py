@@ -3,8 +3,11 @@
 A heartbeat costs the leader and the node about a third of a millisecond each.  In a very large cluster all nodes send
 them less often, so that the leader has time for its other work, and silence is tolerated for longer in proportion.
 
-Most of what a heartbeat costs an idle leader is waking up.  So a few nodes send theirs at the same moments.
+Most of what a heartbeat costs an idle leader is waking up.  So nodes send theirs in groups: a period has as many
+beats as there are groups, and each node keeps to the beat that it was last heard on.
 """
+
+import math
 
 from swarm_api.defaults import HEARTBEAT_PERIOD_S, NODE_DOWN_AFTER_S
 
@@ -23,10 +26,11 @@ def period_ns(view: View) -> int:
 def until_next_ns(view: View, now_ns: int) -> int:
     """When a node whose heartbeat came at `now_ns` should send the next one: within about a period."""
     period = period_ns(view)
-    if len(view.nodes) > MAX_AT_ONCE:
-        return period
-    wait_ns = period - now_ns % period
-    return wait_ns if wait_ns > period // 10 else wait_ns + period  # it came a little early
+    beat_ns = period // max(1, math.ceil(len(view.nodes) / MAX_AT_ONCE))
+    late_ns = now_ns % beat_ns
+    if beat_ns - late_ns <= beat_ns // 10:  # it came a little early
+        late_ns -= beat_ns
+    return period - late_ns
 
 
 def down_after_ns(view: View) -> int:

@@ -20,7 +20,7 @@ from types import MappingProxyType
 from swarm_api.images.image_names import digest_in, listed_name, needed_images, spare_name
 from swarm_api.images.listing import short_name
 from swarm_api.images.reports import may_be_cut
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Node, ReportedImage, Service
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_ROLE_MANAGER, NODE_STATE_DOWN
@@ -29,6 +29,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.releases import held_revisions
 from swarm_manager.core.schedule.nodes import placed_tasks
+from swarm_manager.core.state.derived import Lookup, changed_ids
 from swarm_manager.core.state.node_resources import image_keys
 from swarm_manager.core.state.snapshot import View
 
@@ -75,8 +76,25 @@ def needs_of(services: Iterable[Service]) -> Needs:
     return needs
 
 
+_services_by_image = Lookup(SERVICE, lambda service: needs_of([service]))
+
+
+def all_needs(view: View) -> Needs:
+    """Return the needs of all services. It is the same object for as long as they do not change."""
+    return _services_by_image.ids_by_key(view)
+
+
+def needs_in_doubt(old: View, new: View, were_short: Iterable[str]) -> Needs:
+    """Return the needs that may have a shortage now, if the nodes have the same images as in the old state."""
+    changed = filter(None, map(new.services.get, changed_ids(old, new, SERVICE.plural)))
+    needs = all_needs(new)
+    return {name: needs[name] for name in (*were_short, *needs_of(changed)) if name in needs}
+
+
 def shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -> Iterator[Shortage]:
     """Yield the images that one node can send and another should get."""
+    if not needs:
+        return
     keys = {key for name in needs for key in (digest_in(name) or name, spare_name(name))}
     platforms: dict[tuple[str, str], list[Node]] = {}
     for node in view.nodes.values():
@@ -86,9 +104,9 @@ def shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -> It
         yield from filter(None, (stock.shortage(name, service_ids) for name, service_ids in needs.items()))
 
 
-def reported_shortages(view: View, services: Iterable[Service]) -> list[Shortage]:
+def reported_shortages(view: View, needs: Needs) -> list[Shortage]:
     """Return the shortages that the state alone proves: a node with very many images may have an unreported copy."""
-    found = list(shortages(view, needs_of(services)))
+    found = list(shortages(view, needs))
     if not found:
         return []
     unknown = [node.id for node in view.nodes.values() if may_be_cut(node.description.images)]

@@ -18,8 +18,9 @@ Theory of operation
 
 import heapq
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from itertools import repeat
 from math import inf
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -52,13 +53,25 @@ class Verdict:
     changes: list[Change]  # at most one for each node
     lost: frozenset[str]  # the nodes that they declare down
     crowd: int  # how many nodes are missing, if they are many; else 0
-    next_in_s: float  # until the next node's time ends
+    next_in_s: float  # no node's time ends sooner
 
 
 @dataclass(frozen=True, slots=True)
 class _Delay:
     at_s: float
     length_s: float
+
+
+class _Roster:
+    """The nodes, sorted once for all the checks until one of them changes."""
+
+    def __init__(self, nodes: Mapping[str, Node]) -> None:
+        self.nodes = nodes
+        self.ready: dict[str, Node] = {}  # awaited at any time
+        self.others: dict[str, Node] = {}
+        for node_id, node in nodes.items():
+            is_ready = node.status.state == NODE_STATE_READY and not node.status.HasField("expected_by")
+            (self.ready if is_ready else self.others)[node_id] = node
 
 
 class Liveness:
@@ -74,6 +87,7 @@ class Liveness:
         self._latecomers: dict[str, _Delay] = {}
         self._crowd_extra_s: dict[str, float] = {}
         self._next_wave_s = began_s
+        self._roster = _Roster({})
 
     def heard(self, node_id: str, now_s: float) -> None:
         """Note a sign of life."""
@@ -84,6 +98,11 @@ class Liveness:
         elif is_awaited and gap_s > _LATE_PERIODS * self._period_s:
             self._latecomers[node_id] = _Delay(now_s, gap_s - self._period_s)
         self._heard_s[node_id] = now_s
+        self._crowd_extra_s.pop(node_id, None)
+
+    def forget(self, node_id: str) -> None:
+        """Drop what is remembered of a node that was removed."""
+        self._heard_s.pop(node_id, None)
         self._crowd_extra_s.pop(node_id, None)
 
     def knocked(self, node_id: str) -> None:
@@ -113,9 +132,13 @@ class Liveness:
     def judge(self, view: View, now: Timestamp, now_s: float, unreachable: Collection[str] = ()) -> Verdict:
         """Decide about all nodes. `now` is the cluster clock; Raft has no link to the `unreachable` managers."""
         limit_s, self._period_s = down_after_ns(view) / SECOND_NS, period_ns(view) / SECOND_NS
-        awaited = _awaited(view, now)
+        if self._roster.nodes is not view.nodes:
+            self._roster = _Roster(view.nodes)
+        returning = _awaited(view, self._roster.others, now)
+        awaited = self._roster.ready | returning
         self._awaited = set(awaited)
-        missing = self._missing(awaited, now_s, limit_s)
+        longest_s = now_s - min(map(self._heard_s.get, awaited, repeat(self._began_s)), default=inf)
+        missing = self._missing(awaited, now_s, limit_s) if longest_s >= limit_s else []
         is_crowd = mass_silence.are_many(view, len(missing))
         if is_crowd:
             self._wait_for_crowd(missing, now_s)
@@ -123,6 +146,8 @@ class Liveness:
             for node_id in unreachable:  # a second witness, so it is not just the last of a crowd
                 self._crowd_extra_s.pop(node_id, None)
         allowed_s = limit_s + max(self._stall_extra_s(now_s, limit_s), self._queue_extra_s(now_s, limit_s))
+        if longest_s < limit_s and not returning:
+            return Verdict([], frozenset(), 0, allowed_s - longest_s)
         left_s = {key: allowed_s + self._crowd_extra_s.get(key, 0.0) - self.silence_s(key, now_s) for key in awaited}
         silent = [awaited[key] for key in sorted(key for key in awaited if left_s[key] <= 0)]
         lost = [node for node in silent if node.status.state != NODE_STATE_DOWN]
@@ -176,8 +201,8 @@ class Liveness:
         return [*wave, *(node for node in due if not is_held(node))]
 
 
-def _awaited(view: View, now: Timestamp) -> dict[str, Node]:
-    """The nodes that should be heard by now, and have something to lose."""
+def _awaited(view: View, nodes: Mapping[str, Node], now: Timestamp) -> dict[str, Node]:
+    """Those of the nodes that should be heard by now, and have something to lose."""
     states = {NODE_STATE_READY}
     if return_period_is_over(view, ns(now)):
         states.add(NODE_STATE_DISCONNECTED)
@@ -187,4 +212,4 @@ def _awaited(view: View, now: Timestamp) -> dict[str, Node]:
             return is_held(node) or not absence.is_excused(node, now)
         return node.status.state in states
 
-    return {node_id: node for node_id, node in view.nodes.items() if is_awaited(node)}
+    return {node_id: node for node_id, node in nodes.items() if is_awaited(node)}

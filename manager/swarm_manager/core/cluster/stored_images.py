@@ -10,6 +10,7 @@ Theory of operation
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -64,7 +65,7 @@ def holders_of(view: View, needs: Needs, listings: Listings) -> Holders:
     """Return the needed images that nodes have and no registry does."""
     names: dict[str, list[str]] = {}
     for name in needs:
-        for known_as in {digest_in(name) or name, digest_in(name) or spare_name(name)}:
+        for known_as in _names_on_nodes(name):
             names.setdefault(known_as, []).append(name)
     reports: dict[tuple[str, str], list[tuple[Node, ReportedImage]]] = {}
     for node in filter(has_engine, view.nodes.values()):
@@ -79,6 +80,11 @@ def holders_of(view: View, needs: Needs, listings: Listings) -> Holders:
             image_id = ids.pop() if len(ids) == 1 else ""
             holders[Key(name, platform, image_id)] = sorted({node.id for node, _ in deciding})
     return holders
+
+
+@lru_cache(maxsize=16_384)
+def _names_on_nodes(name: str) -> frozenset[str]:
+    return frozenset({digest_in(name) or name, digest_in(name) or spare_name(name)})
 
 
 def _deciding(name: str, copies: list[tuple[Node, ReportedImage]]) -> list[tuple[Node, ReportedImage]]:

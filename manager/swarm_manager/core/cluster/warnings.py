@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
+from swarm_api.kinds import NETWORK
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node, Service
@@ -18,10 +19,12 @@ from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.port_ledger import cluster_ports, listening_node, purpose
+from swarm_manager.core.quotas import about_state_size
 from swarm_manager.core.rehearsal import (
     REHEARSAL,
     is_rehearsal,
 )
+from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.objects import port_key, port_text, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
@@ -108,9 +111,18 @@ def problems(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks 
     yield from _of_cluster(view, known, now_ns, clocks)
 
 
+_always_encrypted = Excerpts(NETWORK, lambda network: is_encrypted(None, network) or None)
+
+
+def _encrypts(view: View) -> bool:
+    if view.cluster is not None and view.cluster.spec.encrypted_overlays:
+        return any(is_encrypted(view.cluster, network) for network in view.networks.values())
+    return bool(_always_encrypted.of(view))
+
+
 def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
     silent = {one.node_id: one.unreachable_s for one in members if one.unreachable_s > MIN_SILENCE_S}
-    encrypts = any(is_encrypted(view.cluster, network) for network in view.networks.values())
+    encrypts = _encrypts(view)
     for node in view.nodes.values():
         is_ready = node.status.state == NodeState.NODE_STATE_READY
         texts = [
@@ -136,6 +148,7 @@ def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) 
     yield from (Problem("mass_silence", text) for text in about_held_nodes(view))
     yield from (Problem("clock", text) for text in _about_step(clocks))
     yield from (Problem("ca_rotation", text) for text in _about_ca(view, now_ns))
+    yield from (Problem("state_size", text) for text in about_state_size(view))
     if view.nodes and not is_finalized(view) and not nodes_behind(view):
         text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features permanently."
         yield Problem("upgrade", text)

@@ -9,29 +9,36 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.allocate.gateways import is_on_every_node
-from swarm_manager.core.dispatch.assignments import (
-    as_sent,
-    default_hostname,
-    has_names,
-    is_kept,
-    is_serving,
-    kept_logs_assignments,
-    names_unready_tasks,
-)
+from swarm_manager.core.dispatch.assignments import kept_logs_assignments
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
+from swarm_manager.core.dispatch.network_part import default_hostname, has_names, names_unready_tasks
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
+from swarm_manager.core.dispatch.task_part import as_sent, is_kept
 from swarm_manager.core.floating.holders import floating_addresses
 from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import data_references, is_assigned, is_live, node_ports, published_ports
+from swarm_manager.core.state.objects import (
+    data_references,
+    is_assigned,
+    is_live,
+    is_serving,
+    node_ports,
+    published_ports,
+)
 from swarm_manager.core.state.snapshot import View
 
 
 def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
     """The nodes whose assignments may differ between two snapshots; some of them may turn out the same."""
-    nodes = nodes_with_other_routing(old, new)
+    return nodes_with_other_routing(old, new) | nodes_of_events(old, new, events)
+
+
+def nodes_of_events(old: View, new: View, events: Iterable[Event]) -> set[str]:
+    """Return the affected nodes, apart from those that only get other routes."""
+    nodes: set[str] = set()
     networks: set[str] = set()
+    files: set[str] = set()
     for event in events:
         before, after = event.old, event.new
         obj = after or before
@@ -57,11 +64,12 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
                 nodes.update(new.nodes)
         elif isinstance(obj, Network):
             networks.add(event.id)
-        elif isinstance(obj, Secret | Config):
-            users = (t for t in new.tasks.values() if is_live(t) and event.id in data_references(t.spec.container))
-            nodes.update(task.node_id for task in users)
+        elif isinstance(before, Secret | Config):  # no earlier task can name one that is new
+            files.add(event.id)
+    if files:
+        nodes |= _nodes_with_files(new, files)
     for network_id in networks:
-        nodes |= _members(old, network_id) | _members(new, network_id)
+        nodes |= _recipients(old, network_id) | _recipients(new, network_id)
     nodes.discard("")
     return nodes
 
@@ -130,6 +138,8 @@ def _networks_of_task(view: View, before: Task | None, after: Task | None) -> se
             return None
         return task.node_id, is_serving(task), [(a.network_id, a.address, a.unclaimed) for a in task.networks]
 
+    if not (before and before.networks) and not (after and after.networks):
+        return set()
     if endpoint(before) == endpoint(after):
         return _networks_with_other_names(view, before, after) if before and after else set()
     return {a.network_id for task in (before, after) if task is not None for a in task.networks}
@@ -183,6 +193,19 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
     if ingress is not None and any(published_ports(service) or node_ports(service) for service in services):
         networks.add(ingress.id)
     return networks
+
+
+def _nodes_with_files(view: View, file_ids: set[str]) -> set[str]:
+    live = filter(is_live, view.tasks.values())
+    return {task.node_id for task in live if not file_ids.isdisjoint(data_references(task.spec.container))}
+
+
+def _recipients(view: View, network_id: str) -> set[str]:
+    """Return at least the nodes that are sent a network: by its gateways if they are fewer than its tasks."""
+    network = view.networks.get(network_id)
+    if network is not None and 0 < len(network.gateways) < len(view.tasks_in_network(network_id)):
+        return set(network.gateways)
+    return _members(view, network_id)
 
 
 def _members(view: View, network_id: str) -> set[str]:

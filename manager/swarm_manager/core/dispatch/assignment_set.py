@@ -12,14 +12,15 @@ Theory of operation
 """
 
 import hashlib
+from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
 from swarm_api.naming import OWN_PART
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Network, Task
 
 Pieces = Mapping[str, bytes]  # serialized pieces of a SessionMessage, by the key of the assignment
 
@@ -29,16 +30,38 @@ def piece_of(item: Assignment) -> bytes:
     return SessionMessage(set=[item]).SerializeToString(deterministic=True)
 
 
+def changed_keys(old: Mapping[str, object], new: Mapping[str, object]) -> set[str]:
+    """Return the keys that only one has, or whose values are not the same object.
+
+    This is for maps without a trail. Passing over an object costs far less than making its assignment.
+    """
+    if old is new:
+        return set()
+    changed = {key for key, value in new.items() if key not in old or old[key] is not value}
+    return changed | {key for key in old if key not in new}
+
+
 @dataclass(frozen=True, eq=False)
 class Part:
-    """Assignments that belong together and, if nodes share them, the objects that they were computed from."""
+    """Assignments that belong together and, for those of routes.py, what they were computed from."""
 
     pieces: Pieces
     inputs: tuple[object, ...] = ()
 
-    def is_current(self, inputs: tuple[object, ...]) -> bool:
-        """Whether these inputs are the same objects, so that the result would be the same."""
-        return all(one is other for one, other in zip(self.inputs, inputs, strict=True))
+    def updated(self, items: Mapping[str, Assignment | None]) -> "Part":
+        """Return the part with these items, which get their keys here; None removes one. Itself, if none differs."""
+        changed: dict[str, bytes] = {}
+        for key, item in items.items():
+            if item is not None:
+                item.key = key
+                changed[key] = piece_of(item)
+        removed = [key for key, item in items.items() if item is None and key in self.pieces]
+        if not removed and changed.items() <= self.pieces.items():
+            return self
+        pieces = {**self.pieces, **changed}
+        for key in removed:
+            del pieces[key]
+        return Part(pieces)
 
     def __getitem__(self, key: str) -> Assignment:
         return SessionMessage.FromString(self.pieces[key]).set[0]
@@ -49,7 +72,32 @@ class Part:
     @cached_property
     def digest(self) -> bytes:
         """Identifies the content, on any manager."""
-        return hashlib.sha256(b"".join(self.pieces[key] for key in sorted(self.pieces))).digest()
+        return hashlib.sha256(b"".join([self.pieces[key] for key in sorted(self.pieces)])).digest()
+
+
+NO_PART = Part({})
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class TaskPart:
+    """The share of a node's own part that its tasks give, and what it was computed from (task_part.py)."""
+
+    part: Part = NO_PART
+    tasks: Mapping[str, Task] = field(default_factory=dict)
+    hostname: str = ""  # which the tasks carry
+    data_version: object = None
+    files: Counter[str] = field(default_factory=Counter)  # how often the tasks use each, by its key
+    networks: Counter[str] = field(default_factory=Counter)  # the same, by id
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Memberships:
+    """The share of a node's own part that its networks give, and what it was computed from."""
+
+    part: Part = NO_PART
+    settings: tuple[object, ...] = ()
+    networks: Mapping[str, Network] = field(default_factory=dict)
+    gateway_keys: Mapping[str, str] = field(default_factory=dict)  # of the node's own, by network
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -58,9 +106,9 @@ class NodeAssignments(Mapping[str, Assignment]):
 
     own: Part
     shared: Mapping[str, Part]  # by network, and those of routes.py
-    tasks: Mapping[str, Task]  # the tasks that `own` was computed from, by key
     excluded: frozenset[str]  # keys of the shared parts that this node is not sent
-    hostname: str = ""  # which the tasks in `own` carry
+    tasks: TaskPart = field(default_factory=TaskPart)
+    memberships: Memberships = field(default_factory=Memberships)
 
     @property
     def parts(self) -> dict[str, Part]:
@@ -86,8 +134,7 @@ class NodeAssignments(Mapping[str, Assignment]):
         return sum(1 for _ in self)
 
 
-NO_PART = Part({})
-NOTHING = NodeAssignments(NO_PART, {}, {}, frozenset())
+NOTHING = NodeAssignments(NO_PART, {}, frozenset())
 
 
 class _Difference(NamedTuple):
@@ -107,12 +154,10 @@ class Differences:
         """The serialized fields `set` and `removed` of a SessionMessage that turn `old` into `new`; empty if equal."""
         own = _compared(old.own, new.own)
         pieces = [*own.set.values(), *own.removed.values()]
-        for network_id in sorted(old.shared.keys() | new.shared.keys()):
-            before, after = old.shared.get(network_id, NO_PART), new.shared.get(network_id, NO_PART)
-            if before is not after:
-                difference = self._between_shared(before, after)
-                pieces += (piece for key, piece in difference.set.items() if key not in new.excluded)
-                pieces += (piece for key, piece in difference.removed.items() if key not in old.excluded)
+        for name in sorted(changed_keys(old.shared, new.shared)):
+            difference = self._between_shared(old.shared.get(name, NO_PART), new.shared.get(name, NO_PART))
+            pieces += [piece for key, piece in difference.set.items() if key not in new.excluded]
+            pieces += [piece for key, piece in difference.removed.items() if key not in old.excluded]
         return b"".join(pieces)
 
 

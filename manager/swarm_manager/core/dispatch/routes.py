@@ -15,6 +15,7 @@ from swarm_manager.core.routes.nodes import routing_config, routing_nodes
 from swarm_manager.core.routes.table import WEB_ROUTE, route_table
 from swarm_manager.core.routes.targets import USUAL, host_endpoints, special_targets
 from swarm_manager.core.routes.web_page import PROOF_HEADER, proxy_proof
+from swarm_manager.core.state.derived import are_same
 from swarm_manager.core.state.snapshot import View
 
 
@@ -74,6 +75,11 @@ SHARED = {
 }
 
 
+def _sources_in(view: View) -> tuple[object, ...]:
+    """Return all objects that any of these parts is computed from."""
+    return view.cluster, view.nodes, view.services, view.tasks, view.networks, view.secrets, view.certificates
+
+
 def routing_parts(view: View, earlier: Mapping[str, Part]) -> dict[str, Part]:
     """Return all parts by name, including empty ones. `earlier` ones are kept if their inputs are equal."""
     parts = {}
@@ -94,6 +100,8 @@ def withdrawal_assignments(view: View, node_id: str) -> list[Assignment]:
 
 def nodes_with_other_routing(old: View, new: View) -> set[str]:
     """Return the nodes that may be sent something else because a part or the constraints have changed."""
+    if are_same(_sources_in(old), _sources_in(new)):
+        return set()
     is_same = all(source.inputs(old) == source.inputs(new) for source in SHARED.values())
     if is_same and routing_config(old).constraints == routing_config(new).constraints:
         return set()

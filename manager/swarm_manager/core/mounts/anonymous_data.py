@@ -2,13 +2,13 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
-from swarm_api.kinds import SERVICE, name_of
-from swarm_api.naming import STACK_LABEL
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ContainerSpec
 
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.schedule.inherited_mounts import kept_for, mount_over
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -39,10 +39,9 @@ def note_orphaned_volumes(
         return
     staying = {*kept, *map(name_of, services)}
     mounted = {mount.source for service in services for mount in service.spec.task.container.mounts}
-    own = (v for v in view.volumes.values() if v.spec.annotations.labels.get(STACK_LABEL) == stack and v.anonymous.heir)
-    for volume in sorted(own, key=name_of):
+    for volume in members_of(view, VOLUME, stack):
         origin = volume.anonymous
-        if origin.service in staying or name_of(volume) in mounted:
+        if not origin.heir or origin.service in staying or name_of(volume) in mounted:
             continue
         old = view.named(SERVICE, origin.service)
         is_rename = old is not None and any(_image_of(service) == _image_of(old) for service in new)

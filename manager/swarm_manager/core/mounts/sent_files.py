@@ -7,8 +7,7 @@ Release 0.2 bound a large folder on the node, where it may hold data by now, and
 from collections.abc import Collection, Iterator, Mapping
 
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.kinds import SERVICE, name_of
-from swarm_api.naming import STACK_LABEL
+from swarm_api.kinds import CONFIG, SERVICE, name_of
 from swarm_api.objects_pb2 import Config
 from swarm_api.spec.archives import archives_of, is_part
 from swarm_api.spec.host_paths import is_below
@@ -20,6 +19,7 @@ from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.releases import held_revisions
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -79,8 +79,7 @@ def _keep_root(old: ContainerSpec, new: ContainerSpec) -> bool:
 
 def unused_parts(before: View, after: View, stack: str, in_history: Collection[str]) -> list[Config]:
     """Return the parts of a stack's archives that no task, service or rollback needs after a deploy."""
-    parts = (config for config in after.configs.values() if is_part(config.spec))
-    own = (part for part in parts if part.spec.annotations.labels.get(STACK_LABEL) == stack)
+    own = (config for config in members_of(after, CONFIG, stack) if is_part(config.spec))
     old = [part for part in own if name_of(part) not in in_history and before.configs.get(part.id) == part]
     if not old:
         return []

@@ -18,6 +18,7 @@ from swarm_api.specs_pb2 import CronSchedule
 
 from swarm_manager.core.orchestrate.jobs import allows_concurrent_runs, job_progress
 from swarm_manager.core.orchestrate.schedule_times import next_unused_s, use_due_s
+from swarm_manager.core.quotas import growths
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, timestamp
@@ -125,8 +126,16 @@ def _start_or_skip(txn: PlanningTransaction, service: Service, due_ns: int) -> N
         _skip(txn, service, due_ns, f"missed its starting deadline: {late_ns // SECOND_NS} s late")
     elif schedule.concurrency == CronSchedule.CONCURRENCY_FORBID and is_running:
         _skip(txn, service, due_ns, "the previous run is still in progress")
+    elif is_running and allows_concurrent_runs(service.spec) and not _has_room_for_another_run(txn, service):
+        _skip(txn, service, due_ns, "one more run at once would exceed a quota or the limit of the state")
     else:
         _start(txn, service, due_ns)
+
+
+def _has_room_for_another_run(txn: PlanningTransaction, service: Service) -> bool:
+    started = copy_of(service)
+    started.job_iteration.index += 1
+    return all(growth.fits for growth in growths(txn, [txn.services[service.id]], [started]))
 
 
 def _skip(txn: PlanningTransaction, service: Service, due_ns: int, reason: str) -> None:

@@ -5,9 +5,10 @@ all tasks of a service.  So a starting task only makes its service dirty if some
 replaces, an update, or a service that depends on its own.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_BACKUP_SERIES,
     OBJECT_KIND_BACKUP_TARGET,
@@ -16,6 +17,8 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
     Cluster,
+    Network,
+    Node,
     Service,
     Task,
     UpdateStatus,
@@ -26,7 +29,13 @@ from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarm_api.types_pb2 import (
+    NODE_STATE_READY,
+    NODE_STATE_UNKNOWN,
+    TASK_STATE_ASSIGNED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+)
 
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.backed_up_folders import bound_folders
@@ -38,11 +47,14 @@ from swarm_manager.core.schedule.copies import BLOCKED
 from swarm_manager.core.schedule.folder_ties import holds_slots
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import is_live, node_ports
+from swarm_manager.core.state.objects import copy_of, is_live, node_ports
 from swarm_manager.core.state.snapshot import View
 
 #: In a dirty set: a task ended or was deleted, which freed resources, an address, a port or a dependency.
 FREED = "freed"
+
+#: No change of another kind makes anything dirty.
+DIRTYING_KINDS = (BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME)
 
 _PLANNED = frozenset({OBJECT_KIND_NODE, OBJECT_KIND_SERVICE, OBJECT_KIND_NETWORK, OBJECT_KIND_CLUSTER})
 _OF_BACKUPS = frozenset({OBJECT_KIND_BACKUP_SERIES, OBJECT_KIND_BACKUP_TARGET})
@@ -59,7 +71,7 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if _only_starts(event, view):
             continue
         if event.kind in _PLANNED:
-            dirty.add(event.id)
+            dirty.add(FREED if _only_gains_gateways(event) else event.id)
         if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
             dirty.add(FREED)  # it may not keep others from its nodes any more
         if _changes_rules(event) or _may_add_auth_service(event, view):
@@ -81,6 +93,28 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if isinstance(event.new, Task):
             dirty.add(event.new.service_id)
     return dirty
+
+
+def is_arrival(event: Event, arriving: Container[str]) -> bool:
+    """Say whether a node joins or first reports, or one that is still `arriving` describes itself again."""
+    old, new = event.old, event.new
+    if not isinstance(new, Node) or new.status.state not in (NODE_STATE_UNKNOWN, NODE_STATE_READY):
+        return False
+    if not isinstance(old, Node):
+        return new.status.state == NODE_STATE_UNKNOWN
+    return old.spec == new.spec and (old.status.state == NODE_STATE_UNKNOWN or new.id in arriving)
+
+
+def _only_gains_gateways(event: Event) -> bool:
+    """Say whether a plan has taken more nodes into a network, which matters only to tasks that wait."""
+    old, new = event.old, event.new
+    if not (isinstance(old, Network) and isinstance(new, Network)) or len(new.gateways) <= len(old.gateways):
+        return False
+    grown = copy_of(old)
+    grown.meta.CopyFrom(new.meta)
+    grown.gateways.update(new.gateways)
+    grown.attachable_ranges.update(new.attachable_ranges)
+    return grown == new
 
 
 def _changes_rules(event: Event) -> bool:

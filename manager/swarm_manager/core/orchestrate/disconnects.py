@@ -49,6 +49,11 @@ def presume_stopped(view: View, unheard_s: Callable[[str], float], now: Timestam
     return changes
 
 
+def has_tasks_timing_out(view: View) -> bool:
+    """Say whether `presume_stopped` may end a task of this state, now or later."""
+    return any(stops_on_disconnect(task.spec) for task in _out_of_reach(view))
+
+
 def holds_up_restore(view: View, task: Task, restore: BackupRestore) -> bool:
     """Say whether the task may still use the lost copy that the restore replaces, and is going to stop."""
     if not stops_on_disconnect(task.spec) or task.node_id != restore.source_node_id:

@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import (
     Service,
     Task,
 )
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.networks import ipv4_config
 from swarm_api.states import is_standalone, is_wanted
@@ -27,7 +28,7 @@ from swarm_manager.core.allocate.allocator import allocate_network
 from swarm_manager.core.allocate.fixed_addresses import detach
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.orchestrate.restart import history_needed
+from swarm_manager.core.orchestrate.restart import heir_of_attempts, history_needed
 from swarm_manager.core.schedule.left_mounts import remember_mounts
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -36,6 +37,8 @@ from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_n
 
 #: How long nodes have to remove a network, or to say that they cannot. It takes them a fraction of a second.
 _RELEASE_NS = 5 * SECOND_NS
+#: A restart policy keeps at most this many ended tasks in a slot. Attempts before them are kept as a number.
+MAX_KEPT_ATTEMPTS = 10
 
 
 def reap_slot(reconciler: ServiceReconciler, slot: Slot, iterations: Collection[int] | None = None) -> None:
@@ -55,11 +58,19 @@ def reap_slot(reconciler: ServiceReconciler, slot: Slot, iterations: Collection[
             ended.append(task)
     cluster = reconciler.txn.cluster
     configured = cluster.spec.task_history_limit if cluster is not None else 0
-    limit = max(configured or TASK_HISTORY_LIMIT, history_needed(reconciler.service.spec.task.restart))
+    needed = history_needed(reconciler.service.spec.task.restart)
+    counts_deleted = needed > MAX_KEPT_ATTEMPTS and cluster_version(cluster) >= Release(0, 4)
+    limit = max(configured or TASK_HISTORY_LIMIT, MAX_KEPT_ATTEMPTS if counts_deleted else needed)
     if reconciler.restart.max_attempts:  # reboots must not push the attempts out of the history
         ended[:-1] = sorted(ended[:-1], key=lambda task: not task.status.interrupted)
-    for task in ended[: max(0, len(ended) - limit)]:
+    surplus = ended[:-limit]
+    for task in surplus:
         reconciler.delete(slot, task)
+    if not (surplus and counts_deleted):
+        return
+    if heir := heir_of_attempts(slot, surplus, reconciler.restart, reconciler.differs_from_newest(slot)):
+        slot.tasks[heir.id] = heir
+        reconciler.txn.put(OBJECT_KIND_TASK, heir)
 
 
 def reap_service(txn: PlanningTransaction, service_id: str, service: Service | None) -> None:

@@ -11,10 +11,11 @@ from typing import NamedTuple
 
 from swarm_api.defaults import RESTART_DELAY_S
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.task_template import container_fields
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, RestartPolicy
 
 from swarm_manager.core.orchestrate.reconciler import Slot
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns
 
 #: The first retries in a row come after the configured delay; each further one doubles it, from at least a second, ...
@@ -34,6 +35,7 @@ class _Attempt(NamedTuple):
     ended_ns: int
     lived_ns: int  # with the time that it took to prepare it
     due_ns: int  # when it was allowed to start
+    earlier: int  # the attempts in a row before it whose tasks were deleted
 
 
 class RestartDecision(NamedTuple):
@@ -74,10 +76,37 @@ def history_needed(policy: RestartPolicy) -> int:
     return int(policy.max_attempts) + 1 if policy.max_attempts else 0
 
 
+def heir_of_attempts(
+    slot: Slot, deleted: list[Task], policy: RestartPolicy, is_outdated: Callable[[Task], bool]
+) -> Task | None:
+    """Return the slot's oldest attempt, changed to count the deleted ones before it; None if none of them counts."""
+    counted = (task for task in slot.history() if _is_counted(task, policy) and not task.status.interrupted)
+    oldest = next(counted, None)
+    if oldest is None:
+        return None
+    heir = copy_of(oldest)
+
+    def is_other(task: Task) -> bool:
+        if is_outdated(task) != is_outdated(heir):  # a restart begins a new count, with the same spec
+            return True
+        return task.job_iteration != heir.job_iteration or container_fields(task.spec) != container_fields(heir.spec)
+
+    forgotten = Slot(slot.key)
+    forgotten.tasks.update((task.id, task) for task in deleted)
+    failed = _failed_starts(_attempts(forgotten, policy, is_other), policy)
+    heir.earlier_attempts += failed
+    return heir if failed else None
+
+
+def _is_counted(task: Task, policy: RestartPolicy) -> bool:
+    if task.status.state == TASK_STATE_COMPLETE:
+        return policy.condition != RestartPolicy.CONDITION_ON_FAILURE
+    return task.status.state in _FAILURES
+
+
 def _attempts(slot: Slot, policy: RestartPolicy, is_outdated: Callable[[Task], bool]) -> list[_Attempt]:
     """The slot's tasks of the current spec that ended, in this order."""
-    counted = _FAILURES if policy.condition == RestartPolicy.CONDITION_ON_FAILURE else {*_FAILURES, TASK_STATE_COMPLETE}
-    ended = [task for task in slot.tasks.values() if task.status.state in counted and not is_outdated(task)]
+    ended = [task for task in slot.tasks.values() if _is_counted(task, policy) and not is_outdated(task)]
     attempts: list[_Attempt] = []
     for attempt, is_interrupted in sorted((_attempt(task), task.status.interrupted) for task in ended):
         if not is_interrupted:
@@ -90,9 +119,8 @@ def _attempts(slot: Slot, policy: RestartPolicy, is_outdated: Callable[[Task], b
 def _attempt(task: Task) -> _Attempt:
     ended_ns = ns(task.status.timestamp)
     began_ns = max(ns(task.meta.created_at), ns(task.start_after))
-    return _Attempt(
-        ended_ns, 0 if task.status.state == TASK_STATE_REJECTED else ended_ns - began_ns, ns(task.start_after)
-    )
+    lived_ns = 0 if task.status.state == TASK_STATE_REJECTED else ended_ns - began_ns
+    return _Attempt(ended_ns, lived_ns, ns(task.start_after), task.earlier_attempts)
 
 
 def _condition_met(ended: Task, policy: RestartPolicy) -> bool:
@@ -107,15 +135,18 @@ def _are_used_up(attempts: list[_Attempt], policy: RestartPolicy) -> bool:
     A task that lived as long as the policy's window was started successfully: attempts are counted again from its end.
     The time between the attempts does not count, or else the growing delay would make a limit unreachable.
     """
-    if not policy.max_attempts:
-        return False
+    return 0 < policy.max_attempts < _failed_starts(attempts, policy)  # the first one is not a retry
+
+
+def _failed_starts(attempts: list[_Attempt], policy: RestartPolicy) -> int:
     window_ns = duration_ns(policy.window)
     failed = 0
     for attempt in reversed(attempts):
         failed += 1
         if window_ns and attempt.lived_ns >= window_ns:
             break
-    return failed > policy.max_attempts  # the first one is not a retry
+        failed += attempt.earlier
+    return failed
 
 
 def _delay_ns(attempts: list[_Attempt], policy: RestartPolicy) -> int:

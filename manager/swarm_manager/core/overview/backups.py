@@ -8,7 +8,7 @@ from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.backups.policies import Covered, covered_copies, paths_without_target
+from swarm_manager.core.backups.policies import Covered, covered_copies, paths_without_target, services_with_data
 from swarm_manager.core.backups.verdict import (
     ADD_TARGET,
     CHECK_AGAIN,
@@ -41,7 +41,7 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
             yield found(_of_fault(fault), Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
         yield from _of_images(target)
     without_target = set()
-    for service in view.services.values():
+    for service in services_with_data(view):
         if not service.pending_delete and (paths := paths_without_target(view, service.spec)):
             without_target.add(name_of(service))
             yield found(_without_target(name_of(service), paths), Scope(VOLUME.noun, name_of(service)), service.id)

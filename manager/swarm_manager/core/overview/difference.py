@@ -3,14 +3,16 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_api.kinds import CLUSTER, KINDS, TASK, permission_noun
+from swarm_api.kinds import ALERTING, CLUSTER, KINDS, SERVICE, TASK, permission_noun
 from swarm_api.overview_pb2 import OverviewChange
 
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.overview.picture import NO_PART, Part, Picture, changed_ids
+from swarm_manager.core.overview.picture import NO_PART, Part, Picture
 from swarm_manager.core.overview.problems import Scope, shown_problems
+from swarm_manager.core.state.derived import changed_ids
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.trail import differing_keys, written_between
 
 
 class Difference(NamedTuple):
@@ -25,7 +27,8 @@ class Difference(NamedTuple):
 
 def difference(old: Picture, new: Picture) -> Difference:
     """Compare two pictures. Parts that they share are not read."""
-    pairs = [*_changed_parts(old.nodes, new.nodes), *_changed_parts(old.services, new.services)]
+    written = written_between(old.trail, new.trail, SERVICE.plural)
+    pairs = [*_changed_parts(old.nodes, new.nodes), *_changed_parts(old.services, new.services, written)]
     rows = [
         (Scope(noun, after.name or before.name), _changed_rows(before.rows.get(noun, {}), after.rows.get(noun, {})))
         for before, after in pairs
@@ -64,8 +67,10 @@ def shown_whole(picture: Picture, allowed: Grants) -> Iterator[bytes]:
                 yield from rows.values()
 
 
-def _changed_parts(old: Mapping[str, Part], new: Mapping[str, Part]) -> Iterator[tuple[Part, Part]]:
-    return ((old.get(key, NO_PART), new.get(key, NO_PART)) for key in changed_ids(old, new))
+def _changed_parts(
+    old: Mapping[str, Part], new: Mapping[str, Part], among: set[str] | None = None
+) -> Iterator[tuple[Part, Part]]:
+    return ((old.get(key, NO_PART), new.get(key, NO_PART)) for key in differing_keys(old, new, among))
 
 
 def _changed_rows(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[bytes]:
@@ -75,13 +80,13 @@ def _changed_rows(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[by
 
 def _touched(old: View, new: View) -> Iterator[Scope]:
     # Anyone who may get the cluster may list alerts.
-    if new.cluster is not None and (new.cluster is not old.cluster or any(changed_ids(old.alertings, new.alertings))):
+    if new.cluster is not None and (new.cluster is not old.cluster or changed_ids(old, new, ALERTING.plural)):
         yield Scope(CLUSTER.noun, permission_name(new.cluster))
-    for service_id in changed_ids(old.tasks_by_service, new.tasks_by_service):
+    for service_id in changed_ids(old, new, "tasks_by_service"):
         if tasks := new.tasks_of_service(service_id) or old.tasks_of_service(service_id):
             yield Scope(TASK.noun, permission_name(next(iter(tasks.values()))))
     for kind in KINDS.values():
         if kind is not CLUSTER and kind is not TASK:
-            for object_id in changed_ids(getattr(old, kind.plural), getattr(new, kind.plural)):
+            for object_id in changed_ids(old, new, kind.plural):
                 changed = new.get(kind.number, object_id) or old.get(kind.number, object_id)
                 yield Scope(permission_noun(kind), permission_name(changed))

@@ -8,10 +8,11 @@ Theory of operation
     encoded once, however many readers get it.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from immutables import Map
 from swarm_api.kinds import NODE, SERVICE, TASK, name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node, Service, Task
@@ -19,22 +20,20 @@ from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
 from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
-from swarm_manager.core.overview.backups import backup_problems
-from swarm_manager.core.overview.channels import channel_problems
-from swarm_manager.core.overview.floating import floating_problems
-from swarm_manager.core.overview.managers import Managers, cluster_row, manager_problems
-from swarm_manager.core.overview.nodes import node_problems, node_row, stuck_problems
+from swarm_manager.core.overview.managers import Managers, cluster_row
+from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.problems import Finding, Scope, found
 from swarm_manager.core.overview.repairs import with_repairs
-from swarm_manager.core.overview.route_problems import route_problems
+from swarm_manager.core.overview.review import Review, next_review
 from swarm_manager.core.overview.service_problems import rollback_news_ends_ns, service_problems
 from swarm_manager.core.overview.services import service_row
 from swarm_manager.core.overview.tasks import TaskJudge
-from swarm_manager.core.overview.warnings import cluster_problems, service_warnings
+from swarm_manager.core.state.derived import changed_ids
 from swarm_manager.core.state.shown_times import show
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, Zones, only_utc
+from swarm_manager.core.state.trail import Trail
 
 #: Warnings depend on the time and on most of the state, and a service that waits may wait for anything in it.
 REVIEW_NS = 5 * SECOND_NS
@@ -49,6 +48,7 @@ class Moment(NamedTuple):
     now_ns: int = 0  # of the cluster clock
     wall_ahead_ns: int = 0
     zones: Zones = only_utc
+    is_watched: bool = True  # else only its problems are read, and it lacks the rows of tasks that have none
 
     def encoded(self, change: OverviewChange) -> bytes:
         """Serialize a change, with its times as people are shown them."""
@@ -67,6 +67,12 @@ class Part:
     due_ns: int = _NEVER  # when time alone changes it
     waits_at: int = 0  # the index of the state in which it was found waiting
     steady: Mapping[str, Task] = field(default_factory=dict)  # tasks whose rows change only with them or their nodes
+    lacks_targets: bool = False  # the service has routes, and no ready task
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether there is nothing to say about it, or to look at again, until it changes."""
+        return not (self.findings or self.waits_at or self.lacks_targets) and self.due_ns == _NEVER
 
 
 NO_PART = Part()
@@ -79,8 +85,10 @@ class Picture:
     moment: Moment = field(default_factory=lambda: Moment(Snapshot()))
     cluster: bytes = b""
     nodes: Mapping[str, Part] = field(default_factory=dict)
-    services: Mapping[str, Part] = field(default_factory=dict)
-    warnings: Sequence[Finding] = ()
+    services: Map[str, Part] = field(default_factory=Map)
+    trail: Trail | None = None  # of the writes to `services`
+    unquiet: Mapping[str, Part] = field(default_factory=dict)  # those of `services` that are not quiet
+    review: Review = field(default_factory=Review)
     findings: Sequence[Finding] = ()  # of all parts and the warnings, the worst first
     review_at_ns: int = 0
     due_ns: int = 0
@@ -95,43 +103,40 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
     """Return the picture of a later moment."""
     if moment.wall_ahead_ns != before.moment.wall_ahead_ns:
         before = Picture()
-    old, (view, managers, now_ns, wall_ahead_ns, zones) = before.moment.view, moment
-    moved = {key for key in changed_ids(old.nodes, view.nodes) if _standing(old, key) != _standing(view, key)}
+    old, (view, managers, now_ns, wall_ahead_ns, zones, _) = before.moment.view, moment
+    moved = {key for key in changed_ids(old, view, NODE.plural) if _standing(old, key) != _standing(view, key)}
     affects_nodes = view.cluster is not old.cluster or managers.outline != before.moment.managers.outline
-    warnings, review_at_ns = before.warnings, before.review_at_ns
+    review, review_at_ns = before.review, before.review_at_ns
     if is_review := affects_nodes or bool(moved) or now_ns >= review_at_ns:
         review_at_ns = now_ns + REVIEW_NS
-        warnings = [
-            *manager_problems(view, managers),
-            *floating_problems(view),
-            *channel_problems(view),
-            *stuck_problems(view),
-            *cluster_problems(view, managers, now_ns + wall_ahead_ns),
-            *service_warnings(view, now_ns),
-            *route_problems(view, now_ns),
-            *backup_problems(view, (now_ns + wall_ahead_ns) // SECOND_NS, zones),
-        ]
+        review = next_review(review, view, managers, now_ns, now_ns + wall_ahead_ns, zones)
+    warnings = review.warnings
     nodes = _nodes(Picture() if affects_nodes else before, moment, warnings)
-    services = _services(before, moment, moved, is_review=is_review)
-    of_parts = (finding for parts in (nodes, services) for part in parts.values() for finding in part.findings)
+    services, trail, unquiet = before.services, before.trail, dict(before.unquiet)
+    for service_id in _outdated_services(before, moment, moved, is_review=is_review):
+        trail = Trail(trail, SERVICE.plural, service_id)
+        unquiet.pop(service_id, None)
+        if (service := view.services.get(service_id)) is not None:
+            part = _service_part(moment, service, services.get(service_id, NO_PART), moved)
+            services = services.set(service_id, part)
+            if not part.is_quiet:
+                unquiet[service_id] = part
+        elif service_id in services:
+            services = services.delete(service_id)
+    of_parts = (finding for parts in (nodes, unquiet) for part in parts.values() for finding in part.findings)
     findings = with_repairs(view, explained(view, [*warnings, *of_parts], wall_ahead_ns))
     return Picture(
         moment=moment,
         cluster=moment.encoded(OverviewChange(cluster=cluster_row(view, managers))),
         nodes=nodes,
         services=services,
-        warnings=warnings,
+        trail=trail,
+        unquiet=unquiet,
+        review=review,
         findings=before.findings if findings == before.findings else findings,
         review_at_ns=review_at_ns,
-        due_ns=min([review_at_ns, *(part.due_ns for part in services.values())]),
+        due_ns=min([review_at_ns, *(part.due_ns for part in unquiet.values())]),
     )
-
-
-def changed_ids(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the keys whose values are not the very same in both."""
-    if old is not new:
-        yield from (key for key, value in new.items() if old.get(key) is not value)
-        yield from (key for key in old if key not in new)
 
 
 def _standing(view: View, node_id: str) -> tuple[object, ...]:
@@ -153,8 +158,8 @@ def _standing(view: View, node_id: str) -> tuple[object, ...]:
 
 
 def _nodes(before: Picture, moment: Moment, warnings: Sequence[Finding]) -> Mapping[str, Part]:
-    old, new = ({problem.node_id: problem.reason for problem, _ in some} for some in (before.warnings, warnings))
-    outdated = set(changed_ids(before.moment.view.nodes, moment.view.nodes))
+    old, new = ({problem.node_id: problem.reason for problem, _ in some} for some in (before.review.warnings, warnings))
+    outdated = changed_ids(before.moment.view, moment.view, NODE.plural)
     outdated.update(node_id for node_id, _ in old.items() ^ new.items())
     if not outdated:
         return before.nodes
@@ -169,20 +174,17 @@ def _node_part(moment: Moment, node: Node, warning: str) -> Part:
     return Part(node_name(node), {NODE.noun: {node.id: row}}, node_problems(node))
 
 
-def _services(before: Picture, moment: Moment, moved: set[str], *, is_review: bool) -> dict[str, Part]:
-    """Judge the services again that may have changed. `moved` are the nodes whose standing has."""
+def _outdated_services(before: Picture, moment: Moment, moved: set[str], *, is_review: bool) -> set[str]:
+    """Return the services whose parts may have changed. `moved` are the nodes whose standing has."""
     old, view = before.moment.view, moment.view
-    outdated = {*changed_ids(old.services, view.services), *changed_ids(old.tasks_by_service, view.tasks_by_service)}
+    outdated = changed_ids(old, view, SERVICE.plural) | changed_ids(old, view, "tasks_by_service")
     if moved:
         outdated.update(task.service_id for node_id in moved for task in view.tasks_on_node(node_id).values())
         outdated.update(service.id for service in view.services.values() if is_on_every_node(service.spec))
-    parts = {}
-    for service_id, service in view.services.items():
-        part = before.services.get(service_id, NO_PART)
-        if service_id in outdated or part.due_ns <= moment.now_ns or (is_review and 0 < part.waits_at < view.index):
-            part = _service_part(moment, service, part, moved)
-        parts[service_id] = part
-    return parts
+    for service_id, part in before.unquiet.items():
+        if part.due_ns <= moment.now_ns or (is_review and 0 < part.waits_at < view.index):
+            outdated.add(service_id)
+    return outdated
 
 
 def _service_part(moment: Moment, service: Service, before: Part, moved: set[str]) -> Part:
@@ -191,10 +193,11 @@ def _service_part(moment: Moment, service: Service, before: Part, moved: set[str
     judge = TaskJudge(view, service, reached, now_ns)
     tasks: dict[str, bytes] = {}
     steady: dict[str, Task] = {}
-    for task_id, task in view.tasks_of_service(service.id).items():
+    own_tasks = view.tasks_of_service(service.id)
+    for task_id, task in own_tasks.items():
         if before.steady.get(task_id) is task and task.node_id not in moved:
             tasks[task_id], steady[task_id] = before.rows[TASK.noun][task_id], task
-        elif judge.is_shown(task):
+        elif (moment.is_watched or judge.may_have_trouble(task)) and judge.is_shown(task):
             row = judge.row(task)
             tasks[task_id] = moment.encoded(OverviewChange(tasks=[row]))
             if row.judgement.severity == SEVERITY_OK:
@@ -213,4 +216,5 @@ def _service_part(moment: Moment, service: Service, before: Part, moved: set[str
         due_ns=min((at_ns for at_ns in due_ns if at_ns > now_ns), default=_NEVER),
         waits_at=view.index if reached.reason or reached.waiting_for else 0,
         steady=steady,
+        lacks_targets=service.id in view.route_services and not any(map(view.is_ready, own_tasks.values())),
     )

@@ -58,9 +58,9 @@ def faults_to_store(
     probes: Probes, view: View, targets: Mapping[str, Sequence[Target]], now_ns: int
 ) -> dict[str, RouteFault]:
     """Return the worst faults, given the targets by route. Without evidence, as after a failover, a fault stays."""
-    faults = {}
+    faults, routes = {}, route_table(view).routes
     for route_id in filter(targets.get, targets):
-        route = route_table(view).routes[route_id]
+        route = routes[route_id]
         fault = measured_fault(probes, view, route, targets[route_id], now_ns)
         if fault is not None and fault.state == CHECKING:
             fault = stored_fault(view, route)

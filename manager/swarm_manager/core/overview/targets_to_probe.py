@@ -6,15 +6,16 @@ from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.probes import Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
-from swarm_manager.core.routes.targets import special_targets
+from swarm_manager.core.routes.targets import routed_tasks, special_targets
 from swarm_manager.core.state.snapshot import View
 
 _nodes: Memo[dict[str, object]] = Memo()
 _targets: KeyedMemo[list[Target]] = KeyedMemo()
+_by_route: Memo[dict[str, list[Target]]] = Memo()
 
 
 def targets_to_probe(view: View) -> dict[str, list[Target]]:
-    """Return the targets that get requests, by route."""
+    """Return the targets that get requests, by route. It is the same object while they do not change."""
     table = route_table(view)
     if not table.routes:
         return {}
@@ -27,7 +28,10 @@ def targets_to_probe(view: View) -> dict[str, list[Target]]:
         inputs = route, nodes, special.get(route.id), *map(view.tasks_of_service, service_ids)
         return _targets.get(route.id, inputs, lambda: _all_targets(view, route))
 
-    return {route.id: targets_of(route) for route in table.routes.values() if route.id not in hidden}
+    return _by_route.get(
+        (table, special, nodes, routed_tasks(view)),
+        lambda: {route.id: targets_of(route) for route in table.routes.values() if route.id not in hidden},
+    )
 
 
 def _all_targets(view: View, route: EffectiveRoute) -> list[Target]:

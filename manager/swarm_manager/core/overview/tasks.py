@@ -93,6 +93,10 @@ class TaskJudge:
             return is_wanted(task) or (is_assigned(task) and not self._view.node_is_gone(task.node_id))
         return is_wanted(task) and task.job_iteration.index == self._service.job_iteration.index
 
+    def may_have_trouble(self, task: Task) -> bool:
+        """Say whether the task's row can add to `troubles` or `due_ns`."""
+        return bool(task.replaces or task.status.err or task.status.unready) or not is_live(task)
+
     def row(self, task: Task) -> TaskRow:
         """Describe a task that is shown."""
         return TaskRow(

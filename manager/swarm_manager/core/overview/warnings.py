@@ -1,6 +1,6 @@
 """The warnings of `GetInfo` as problems, each with a title and a remedy."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from swarm_api.kinds import SERVICE, name_of
@@ -9,7 +9,7 @@ from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.cluster import warnings
-from swarm_manager.core.cluster.image_copies import reported_shortages, shortage_warning
+from swarm_manager.core.cluster.image_copies import Shortage, shortage_warning
 from swarm_manager.core.overview.managers import Managers, missing_names
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
 from swarm_manager.core.state.snapshot import View
@@ -48,6 +48,7 @@ WORDING = {
     "port": ("{name} publishes a port that is in use", "Publish another port."),
     "quorum": ("The quorum is at risk", "Promote a third manager, or demote one."),
     "rehearsal": ("This cluster is a rehearsal", "Discard it when you are done, or let it go live."),
+    "state_size": ("The state is running out of room", "Remove what is not needed, or have an admin raise the limit."),
     "upgrade": ("The upgrade is not finalized", "Finalize it once you are sure that you will not go back."),
     "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }
@@ -77,11 +78,15 @@ def _cause(warning: warnings.Problem) -> str:
     return f"{warning.node_id}/{warning.text}" if warning.kind in ("network", "manager_dead") else ""
 
 
-def service_warnings(view: View, now_ns: int) -> Iterator[Finding]:
-    """Yield the warnings about ports and images."""
-    for service, text in warnings.port_conflicts(view, view.services.values()):
+def port_warnings(view: View, services: Iterable[Service]) -> Iterator[Finding]:
+    """Yield the warnings about the ports of these services."""
+    for service, text in warnings.port_conflicts(view, services):
         yield _of_service(service, "port", text, service.id)
-    for shortage in reported_shortages(view, view.services.values()):
+
+
+def image_warnings(view: View, shortages: Iterable[Shortage], now_ns: int) -> Iterator[Finding]:
+    """Yield the warnings about those of these shortages that last."""
+    for shortage in shortages:
         for service in (view.services[service_id] for service_id in shortage.service_ids):
             if now_ns - ns(service.meta.updated_at) > _COPY_NS:
                 text = shortage_warning(view, replace(shortage, service_ids=[service.id]))

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
 from swarm_api.routing._auth_address import parse_auth_address
 
@@ -15,6 +16,7 @@ from swarm_manager.core.routes.auth_names import cluster_networks, full_names, i
 from swarm_manager.core.routes.declared import EffectiveRoute, is_routed
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.public_addresses import Sites, asking_directly, can_be_skipped
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import stack_of
 from swarm_manager.core.state.snapshot import View
 
@@ -32,6 +34,7 @@ class Candidate(NamedTuple):
 
 
 _candidates: Memo[frozenset[Candidate]] = Memo()
+_services_by_name = Lookup(SERVICE, lambda service: short_names(service) | full_names(service))
 
 
 def auth_candidates(view: View) -> frozenset[Candidate]:
@@ -84,8 +87,8 @@ def _is_own(candidate: Candidate, asking: Candidate) -> bool:
 def _all_candidates(view: View) -> Iterator[Candidate]:
     if not (hosts := set(view.services_by_auth_host)):
         return
-    for service in view.services.values():
-        if hosts & (short_names(service) | full_names(service)) and not service.pending_delete:
+    for service in _services_by_name.find(view, *hosts):
+        if not service.pending_delete:
             yield _candidate(view, service)
 
 

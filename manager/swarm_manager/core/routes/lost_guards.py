@@ -31,6 +31,8 @@ class LostGuard(NamedTuple):
 
 def lost_guards(before: View, after: View) -> Iterator[LostGuard]:
     """Yield what is lost once all updates have ended. A loss may be repeated."""
+    if after.route_services is before.route_services and route_table(after) is route_table(before):
+        return
     if not any(route.closed or is_guarded(route.route) for route in route_table(before).routes.values()):
         return
     old, new = _settled_routes(before), _settled_routes(after)

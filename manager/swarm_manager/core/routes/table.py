@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from swarm_api.kinds import SECRET, name_of
-from swarm_api.objects_pb2 import Service
+from swarm_api.kinds import SECRET, SERVICE, name_of
+from swarm_api.objects_pb2 import Secret, Service
 from swarm_api.routing._precedence import may_refuse
 from swarm_api.routing.labels.options import with_hosts
 from swarm_api.routing.passwords import parse_users
@@ -15,7 +15,7 @@ from swarm_api.spec.web import web_port
 
 from swarm_manager.core.releases import lingering_specs
 from swarm_manager.core.routes.auth_service import auth_candidates, with_auth_service
-from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared
+from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, secret_names
 from swarm_manager.core.routes.guests import Invitations
 from swarm_manager.core.routes.held_guards import HeldGuards, place_of
 from swarm_manager.core.routes.host_network import why_off_limits
@@ -30,6 +30,7 @@ from swarm_manager.core.routes.replicas import merged_routes
 from swarm_manager.core.routes.takeover import Bids
 from swarm_manager.core.routes.twin_names import restrained_twins
 from swarm_manager.core.routes.wide_guards import wide_guard_routes
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -58,6 +59,11 @@ class RouteTable:
         return self._by_service.get(service_id, [])
 
     @cached_property
+    def service_ids(self) -> frozenset[str]:
+        """The services whose tasks get requests, also those of forward authentication."""
+        return frozenset(key for route in self.routes.values() for key in (*route.service_ids, route.auth_service_id))
+
+    @cached_property
     def _by_service(self) -> dict[str, list[EffectiveRoute]]:
         found: dict[str, list[EffectiveRoute]] = {}
         for route in self.routes.values():
@@ -65,12 +71,28 @@ class RouteTable:
         return found
 
 
+def _secret_names(service: Service) -> set[str]:
+    """Earlier specs count too: their guards may be held."""
+    specs = service.spec, service.previous_spec, service.canary.stable, *(old.spec for old in service.history)
+    return secret_names(route for spec in specs for route in spec.routes)
+
+
 _tables: Memo[RouteTable] = Memo()
+_secrets: Memo[dict[str, Secret | None]] = Memo()
+_services_by_secret = Lookup(SERVICE, _secret_names)
+
+
+def secrets_of_routes(view: View) -> Mapping[str, Secret | None]:
+    """Return the secrets that routes name. It is the same object while only other secrets change."""
+    return _secrets.get(
+        (view.secrets, view.route_services),
+        lambda: {name: view.named(SECRET, name) for name in _services_by_secret.ids_by_key(view)},
+    )
 
 
 def route_table(view: View) -> RouteTable:
     """Return the routes of this state. It is the same object for as long as they do not change."""
-    inputs = view.cluster, view.route_services, view.services_by_port, view.secrets, auth_candidates(view)
+    inputs = view.cluster, view.route_services, view.services_by_port, secrets_of_routes(view), auth_candidates(view)
     return _tables.get(inputs, lambda: _table(view))
 
 

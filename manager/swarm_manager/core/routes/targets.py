@@ -15,8 +15,9 @@ from swarm_manager.core.routes.declared import EffectiveRoute, declared
 from swarm_manager.core.routes.host_network import leads_to_nodes, reserved_ports
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.table import WEB_ROUTE, RouteTable, route_table
+from swarm_manager.core.state.derived import TasksOf
 from swarm_manager.core.state.objects import is_assigned, is_live, is_serving
-from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.snapshot import Tasks, View
 
 DEFAULT_WEIGHT, _MAX_WEIGHT = 100, 256
 _SETTLED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
@@ -36,6 +37,12 @@ _of_images: KeyedMemo[Targets] = KeyedMemo()
 _targets: Memo[dict[str, Targets]] = Memo()
 _host_routes: Memo[list[EffectiveRoute]] = Memo()
 _on_hosts: Memo[dict[str, EndpointAssignment]] = Memo()
+_routed_tasks = TasksOf()
+
+
+def routed_tasks(view: View) -> Mapping[str, Tasks]:
+    """Return the tasks behind all routes, by service. It is the same object while only other tasks change."""
+    return _routed_tasks.of(view, route_table(view).service_ids)
 
 
 def special_targets(view: View) -> Mapping[str, Targets]:
@@ -43,7 +50,8 @@ def special_targets(view: View) -> Mapping[str, Targets]:
     table = route_table(view)
     if not table.routes:
         return {}
-    return _targets.get((table, view.route_services, view.tasks, view.nodes), lambda: dict(_special(view, table)))
+    inputs = table, view.route_services, routed_tasks(view), view.nodes
+    return _targets.get(inputs, lambda: dict(_special(view, table)))
 
 
 def host_endpoints(view: View) -> dict[str, EndpointAssignment]:

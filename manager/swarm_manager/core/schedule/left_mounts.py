@@ -1,7 +1,7 @@
 """Volumes remember how a removed service mounted them, so that `down` and `up` is checked as an update is."""
 
 import posixpath
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
@@ -12,11 +12,14 @@ from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.schedule.volumes import records_of
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
 
 MAX_SERVICES = 32  # that one volume remembers
+_volumes_by_leaver = Lookup(VOLUME, lambda volume: volume.left_by)
+_services_by_name = Lookup(SERVICE, lambda service: [name_of(service)])  # also those that are leaving
 
 
 def remember_mounts(txn: Transaction, service: Service) -> None:
@@ -57,13 +60,18 @@ def without_services(volume: Volume, names: Iterable[str]) -> Volume:
     return changed
 
 
-def latest_mounts(view: View) -> dict[str, ContainerSpec]:
-    """Return what each service mounts, by its name; for a removed one, what is known of its last mounts."""
+def volumes_left_by(view: View, names: Iterable[str]) -> list[Volume]:
+    """Return the volumes that remember the mounts of any of these services."""
+    return _volumes_by_leaver.find(view, *names)
+
+
+def latest_mounts(view: View, names: Collection[str]) -> dict[str, ContainerSpec]:
+    """Return what each of these services mounts; for a removed one, what is known of its last mounts."""
     found: dict[str, ContainerSpec] = {}
-    for volume in view.volumes.values():
-        for name, left in volume.left_by.items():
-            found.setdefault(name, ContainerSpec()).mounts.extend(left.mounts)
-    for service in sorted(view.services.values(), key=lambda service: not service.pending_delete):
+    for name in names:
+        for volume in volumes_left_by(view, [name]):
+            found.setdefault(name, ContainerSpec()).mounts.extend(volume.left_by[name].mounts)
+    for service in sorted(_services_by_name.find(view, *names), key=lambda service: not service.pending_delete):
         if not service.spec.task.one_off:
             found[name_of(service)] = service.spec.task.container
     return found

@@ -115,6 +115,8 @@ class _Placer:
             default = cluster.spec.default_strategy if cluster is not None else 0
             image = listed_name(local_name(first.spec.container))
             strategy = strategy_for(first.spec.placement.strategy, default, first.id, image)
+            if suspects := self._txn.suspects:
+                strategy = with_soft_rules(strategy, [lambda info: info.id not in suspects])
             if preferred := preferred_node(self._txn, first.spec):
                 strategy = with_soft_rules(strategy, [lambda info: info.id == preferred])
             rules = soft_rules(first, affinities)

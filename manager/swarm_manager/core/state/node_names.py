@@ -23,14 +23,19 @@ REPLACEABLE_S = 24 * 3600
 
 def holder_of(view: View, hostname: str, but: str = "") -> Node | None:
     """Another node than `but` that has this host name."""
-    return next((node for node in view.nodes.values() if node.id != but and hostname_of(node) == hostname), None)
+    return next((node for node in _called(view, hostname) if node.id != but and hostname_of(node) == hostname), None)
+
+
+def _called(view: View, hostname: str) -> list[Node]:
+    """Return the nodes that have this host name, or whose machines have it."""
+    return [view.nodes[node_id] for node_id in view.nodes_by_hostname.get(hostname, ())]
 
 
 def name_node(view: View, node: Node, hostname: str, now: Timestamp) -> Node | None:
     """Let the new `node` have its machine's host name, or a similar one; returns the node that loses it, if any."""
     node.accepted.hostname = hostname
     holder = holder_of(view, hostname, but=node.id) if hostname else None
-    namesakes = (other for other in view.nodes.values() if hostname and machine_hostname(other) == hostname)
+    namesakes = (other for other in _called(view, hostname) if hostname and machine_hostname(other) == hostname)
     candidates = namesakes if holder is None else [holder]
     for lost in candidates:
         if ns(now) < ns(lost.replaceable_until):

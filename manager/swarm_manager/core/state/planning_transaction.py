@@ -39,7 +39,7 @@ class PlanningTransaction(Transaction):
     `now` is the cluster clock, on which all durations are measured.  Only schedules follow the wall clock.
     """
 
-    __slots__ = ("_drafts", "_written", "base", "fresh_ids", "now", "now_ns", "wakes_ns", "zone_of")
+    __slots__ = ("_drafts", "_written", "base", "fresh_ids", "now", "now_ns", "suspects", "wakes_ns", "zone_of")
 
     def __init__(
         self, base: View, now: Timestamp, ids: Iterator[str], zone_of: Zones = only_utc, wall_ahead_ns: int = 0
@@ -51,6 +51,7 @@ class PlanningTransaction(Transaction):
         self.wall_ahead_ns = wall_ahead_ns
         self.fresh_ids = ids
         self.zone_of = zone_of
+        self.suspects: frozenset[str] = frozenset()  # nodes that seem dead, but are not down yet
         self._written: dict[int, dict[str, None]] = {kind: {} for kind in _WRITE_ORDER}
         self._drafts: dict[str, Change] = {}
         #: When to plan each service again, in nanoseconds since the epoch.

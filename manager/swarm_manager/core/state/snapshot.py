@@ -44,8 +44,10 @@ from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, TASK_S
 
 from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.core.state.bounded_log import BoundedLog
+from swarm_manager.core.state.footprints import Footprint
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeFacts, NodeLoad
 from swarm_manager.core.state.objects import is_serving
+from swarm_manager.core.state.trail import Trail
 
 Tasks = Map[str, Task]
 _NO_TASKS: Tasks = Map()
@@ -88,6 +90,8 @@ class View:
     audit: AuditLog = _NO_AUDIT
     events: BoundedLog = _NO_EVENTS  # each a serialized ClusterEvent
 
+    trail: Trail | None = None  # the latest writes, for `derived.py`; neither written to disk nor compared
+
     # Indexes.
     names: Map[str, str] = field(default_factory=Map)  # "service/web" -> id; without what is leaving
     published: Map[str, str] = field(default_factory=Map)  # "tcp/8080" -> id of the service, ingress mode only
@@ -105,9 +109,13 @@ class View:
     addresses: Map[str, Map[str, str]] = field(default_factory=Map)  # network -> address -> owner
     last_addresses: Map[str, str] = field(default_factory=Map)  # network -> the address allocated last
     freed_addresses: Map[str, Map[str, int]] = field(default_factory=Map)  # network -> address -> when a task ended
+    nodes_by_hostname: Map[str, frozenset[str]] = field(default_factory=Map)  # the node's own, and its machine's
+    nodes_by_overlay_key: Map[str, frozenset[str]] = field(default_factory=Map)  # in hexadecimal digits
+    unreported: Map[str, Node] = field(default_factory=Map)  # nodes that have joined and never had a session
     facts: Map[str, NodeFacts] = field(default_factory=Map)
     degraded: Map[str, NodeFacts] = field(default_factory=Map)  # nodes with a full disk or network faults
     loads: Map[str, NodeLoad] = field(default_factory=Map)
+    footprints: Map[str, Footprint] = field(default_factory=Map)  # by namespace; the empty one holds everything
 
     def get(self, kind: int, object_id: str) -> Stored | None:
         """The object of a kind (`ObjectKind`) with this id; None when there is none."""

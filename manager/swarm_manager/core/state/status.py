@@ -129,7 +129,7 @@ def _refuse_taken_key(view: View, node: Node) -> None:
     key = node.description.overlay_key
     if not key or key == view.nodes[node.id].description.overlay_key:
         return
-    if any(other.description.overlay_key == key for other in view.nodes.values()):
+    if key.hex() in view.nodes_by_overlay_key:
         node.description.overlay_key = b""
         node.description.overlay_key_error = "Another node has the same key: remove this node's overlay.key."
 

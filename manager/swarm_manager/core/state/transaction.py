@@ -5,8 +5,10 @@ from typing import TypeVar
 
 from immutables import Map
 from swarm_api.kinds import KINDS, Stored, is_leaving, name_of
+from swarm_api.node_claims import hostname_of, machine_hostname
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_CLUSTER,
+    OBJECT_KIND_TASK,
     Cluster,
     Network,
     Node,
@@ -14,13 +16,15 @@ from swarm_api.objects_pb2 import (
     Task,
     Volume,
 )
-from swarm_api.states import is_standalone
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import (
+    NODE_STATE_UNKNOWN,
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
 )
 
+from swarm_manager.core.state.footprints import recounted
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeLoad, add_task, facts_of
 from swarm_manager.core.state.objects import (
     claimed_address,
@@ -33,9 +37,13 @@ from swarm_manager.core.state.objects import (
     published_ports,
 )
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
+from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.trail import Trail
 
 V = TypeVar("V")
-Indexed = TypeVar("Indexed", Service, Volume)
+#: How long an address stays free after a task: its container may still be stopping, and others may remember it.
+ADDRESS_REST_NS = 10 * SECOND_NS
+Indexed = TypeVar("Indexed", Node, Service, Volume)
 
 
 class Transaction(View):
@@ -84,6 +92,7 @@ class Transaction(View):
         if not assigned:
             return
         service_id = next(iter(assigned.values())).service_id
+        self._note_tasks_of(service_id)
         self.tasks = self.tasks.update(assigned)
         self.tasks_by_service = self.tasks_by_service.set(
             service_id, self.tasks_of_service(service_id).update(assigned)
@@ -108,6 +117,8 @@ class Transaction(View):
         assigned: list[Task] = []
         attached: list[Task] = []
         for task_id, task in tasks.items():  # a good part of a restart: it reads each state once
+            if not is_wanted(task):
+                self._count_task(None, task)
             state = task.status.state
             if state >= TASK_STATE_COMPLETE:
                 continue
@@ -117,6 +128,8 @@ class Transaction(View):
                 assigned.append(task)
             if task.networks:
                 attached.append(task)
+        for service_id in {task.service_id for task in tasks.values()}:
+            self._note_tasks_of(service_id)
         self.tasks = self.tasks.update(tasks)
         self.tasks_by_service = _merged(self.tasks_by_service, ((t.service_id, t) for t in tasks.values()))
         self.tasks_by_node = _merged(self.tasks_by_node, ((t.node_id, t) for t in tasks.values() if t.node_id))
@@ -163,11 +176,17 @@ class Transaction(View):
         plural = KINDS[kind].plural
         objects = getattr(self, plural)
         setattr(self, plural, objects.delete(object_id) if obj is None else objects.set(object_id, obj))
+        if kind != OBJECT_KIND_TASK:
+            self.trail = Trail(self.trail, plural, object_id)
+
+    def _note_tasks_of(self, service_id: str) -> None:
+        self.trail = Trail(self.trail, "tasks_by_service", service_id)
 
     def _index(self, kind: int, object_id: str, old: Stored | None, new: Stored | None) -> None:
         if isinstance(new or old, Task):
             self._index_task(old, new)  # type: ignore[arg-type]  # both are tasks or None
             return
+        self.footprints = recounted(self.footprints, old, new)
         if KINDS[kind].unique_names:
             self._index_name(kind, object_id, old, new)
         if isinstance(new or old, Service):
@@ -175,14 +194,24 @@ class Transaction(View):
         elif isinstance(new or old, Network):
             self._index_network(old, new)  # type: ignore[arg-type]  # both are networks or None
         elif isinstance(new or old, Node):
-            self._index_node(object_id, new)  # type: ignore[arg-type]  # a node or None
+            self._index_node(object_id, old, new)  # type: ignore[arg-type]  # both are nodes or None
         elif isinstance(new or old, Volume):
             self._index_volume(old, new)  # type: ignore[arg-type]  # both are volumes or None
 
     def _index_volume(self, old: Volume | None, new: Volume | None) -> None:
         self.volumes_by_heir = _index_sets(self.volumes_by_heir, old, new, lambda v: {v.anonymous.heir} - {""})
 
-    def _index_node(self, node_id: str, node: Node | None) -> None:
+    def _index_node(self, node_id: str, old: Node | None, node: Node | None) -> None:
+        self.nodes_by_hostname = _index_sets(
+            self.nodes_by_hostname, old, node, lambda known: {hostname_of(known), machine_hostname(known)}
+        )
+        self.nodes_by_overlay_key = _index_sets(
+            self.nodes_by_overlay_key, old, node, lambda known: {known.description.overlay_key.hex()} - {""}
+        )
+        if node is not None and node.status.state == NODE_STATE_UNKNOWN:
+            self.unreported = self.unreported.set(node_id, node)
+        elif node_id in self.unreported:
+            self.unreported = self.unreported.delete(node_id)
         facts = None if node is None else facts_of(node)
         self.facts = self.facts.delete(node_id) if facts is None else self.facts.set(node_id, facts)
         if facts is not None and (facts.has_full_disk or facts.has_network_faults):
@@ -232,6 +261,8 @@ class Transaction(View):
         self.leaving_networks = leaving | {network_id} if new is not None and new.pending_delete else leaving
         if new is None and network_id in self.freed_addresses:
             self.freed_addresses = self.freed_addresses.delete(network_id)
+        if new is None and network_id in self.last_addresses:
+            self.last_addresses = self.last_addresses.delete(network_id)
         before = {} if old is None else dict(old.gateways)
         after = {} if new is None else dict(new.gateways)
         if before == after:
@@ -244,14 +275,23 @@ class Transaction(View):
                 ((network_id, after[node_id]),) if node_id in after else (),
             )
 
+    def _count_task(self, old: Task | None, new: Task | None) -> None:
+        old = None if old is None or is_wanted(old) else old
+        new = None if new is None or is_wanted(new) else new
+        if old is not None or new is not None:
+            self.footprints = recounted(self.footprints, old, new)
+
     def _index_task(self, old: Task | None, new: Task | None) -> None:
+        self._count_task(old, new)
         if old is not None and (new is None or new.node_id != old.node_id) and old.node_id:
             self.tasks_by_node = _remove_task(self.tasks_by_node, old.node_id, old.id)
         if new is None:
             assert old is not None
             self.tasks_by_service = _remove_task(self.tasks_by_service, old.service_id, old.id)
+            self._note_tasks_of(old.service_id)
         else:
             self.tasks_by_service = _add_task(self.tasks_by_service, new.service_id, new)
+            self._note_tasks_of(new.service_id)
             if new.node_id:
                 self.tasks_by_node = _add_task(self.tasks_by_node, new.node_id, new)
         old = old if old is not None and is_live(old) else None
@@ -284,12 +324,18 @@ class Transaction(View):
             for network_id, address in before:
                 self.tasks_by_network = _remove_task(self.tasks_by_network, network_id, task_id)
                 if address and (network_id, address) not in after:
-                    freed = self.freed_addresses.get(network_id) or Map()
-                    self.freed_addresses = self.freed_addresses.set(network_id, freed.set(address, self.clock_ns))
+                    self._note_freed(network_id, address)
             self._index_addresses(f"task/{task_id}", before, after)
         if new is not None:
             for network_id, _ in after:
                 self.tasks_by_network = _add_task(self.tasks_by_network, network_id, new)
+
+    def _note_freed(self, network_id: str, address: str) -> None:
+        """Let an address rest, and forget those that have rested."""
+        freed = self.freed_addresses.get(network_id) or Map()
+        if len(freed).bit_count() == 1:  # only when their number has doubled, or the end of many tasks is quadratic
+            freed = Map({resting: at_ns for resting, at_ns in freed.items() if at_ns > self.clock_ns - ADDRESS_REST_NS})
+        self.freed_addresses = self.freed_addresses.set(network_id, freed.set(address, self.clock_ns))
 
     def _index_addresses(self, owner: str, old: tuple[tuple[str, str], ...], new: tuple[tuple[str, str], ...]) -> None:
         if old == new:

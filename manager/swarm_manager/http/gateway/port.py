@@ -10,12 +10,12 @@ from pathlib import Path
 
 import structlog
 from swarm_api.addresses import is_ip, is_ipv6, join_address
+from swarm_api.kinds import CLUSTER
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.spec.web import web_port
 from swarm_api.specs_pb2 import WebConfig
 
 from swarm_manager.core.routes.web_page import web_config
-from swarm_manager.errors import TooOldError
 from swarm_manager.http.gateway.connections import Connections, HttpServer
 from swarm_manager.http.gateway.tls import current_context
 from swarm_manager.pace import until_next
@@ -110,14 +110,9 @@ async def follow_port(
 
 
 async def _port_changed(store: Store, wanted: Callable[[], int], port: int) -> None:
-    while True:
-        index = store.snapshot.index  # read first: the Raft thread may apply a change at any moment
-        if wanted() != port:
-            return
-        with contextlib.suppress(TooOldError):
-            async for _ in store.follow(index):
-                if wanted() != port:
-                    return
+    async with store.subscribe(CLUSTER) as changes:
+        while wanted() == port:
+            await changes.wait()
 
 
 async def listen_when_free(host: str, port: int, report: Callable[[str], None]) -> socket.socket:

@@ -19,7 +19,7 @@ from swarm_manager.http.gateway.socket_calls import SocketCalls
 from swarm_manager.pace import until_next
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.door import Door
-from swarm_manager.rpc.open_streams import concerns_callers
+from swarm_manager.rpc.open_streams import KINDS_OF_CALLERS, concerns_callers
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
@@ -104,7 +104,7 @@ class Sockets:
                 raise _CloseError(WSCloseCode.SERVICE_RESTART, _RECONNECT)
             with contextlib.suppress(TimeoutError, TooOldError):
                 async with asyncio.timeout(until_next(_HEARTBEAT_S)):
-                    async for batches in self._store.follow(index):
+                    async for batches in self._store.follow(index, about=KINDS_OF_CALLERS):
                         if any(concerns_callers(event) for batch in batches for event in batch.events):
                             break
 

@@ -194,6 +194,6 @@ async def test_an_operator_gets_at_neither_the_settings_nor_the_key(gateway: Gat
     assert await refusal(gateway, "CreateService", service(secrets=[{"secret_name": "password"}])) == ""
 
 
-def test_a_manager_starts_without_the_http_server() -> None:
-    script = "import sys, swarm_manager.server; sys.exit('aiohttp' in sys.modules)"
+def test_a_manager_starts_without_http_libraries() -> None:
+    script = "import sys, swarm_manager.server; sys.exit('aiohttp' in sys.modules or 'requests' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0

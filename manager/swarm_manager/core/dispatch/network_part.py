@@ -1,0 +1,253 @@
+"""What all nodes of a network are sent about it: gateways, endpoints, and services or published ports.
+
+A part remembers the objects that it was computed from, so the next one computes only what changed objects give.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from swarm_api.dispatcher_pb2 import (
+    Assignment,
+    EndpointAssignment,
+    GatewayAssignment,
+    PortAssignment,
+    ServiceAssignment,
+)
+from swarm_api.kinds import SERVICE
+from swarm_api.naming import (
+    name_in_file,
+    shortened,
+)
+from swarm_api.node_claims import machine_hostname
+from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.templates import TemplateError, Values, expand, values_of
+from swarm_api.spec.validation_network import is_encrypted
+from swarm_api.types_pb2 import (
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+)
+
+from swarm_manager.core.allocate.shared_ports import sharers
+from swarm_manager.core.dispatch.assignment_set import (
+    NO_PART,
+    Part,
+    changed_keys,
+)
+from swarm_manager.core.releases import serving_port
+from swarm_manager.core.state.objects import (
+    has_started,
+    is_assigned,
+    is_serving,
+    node_ports,
+    published_ports,
+    stack_of,
+)
+from swarm_manager.core.state.snapshot import View
+
+_SHORT_ID = re.compile("[0-9a-f]{12}")
+
+#: Assignments by key. None: the part has no such assignment.
+_Items = Iterator[tuple[str, Assignment | None]]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class NetworkPart:
+    """A network's part, and all of the state that it was computed from."""
+
+    network: Network
+    settings: tuple[bool, ...]
+    part: Part = NO_PART
+    nodes: Mapping[str, Node] = field(default_factory=dict)
+    tasks: Mapping[str, Task] = field(default_factory=dict)
+    services: Mapping[str, Service] = field(default_factory=dict)
+    removed_services: frozenset[str] = frozenset()  # their tasks and successors decide whether they keep their names
+
+
+def network_part(view: View, network: Network, before: NetworkPart | None) -> NetworkPart:
+    """Compute the network's part, with the help of that of any other snapshot."""
+    settings = (is_encrypted(view.cluster, network), names_unready_tasks(view))
+    if before is None or before.network is not network or before.settings != settings:
+        before = NetworkPart(network, settings)
+    services = _services_of(view, network)
+    changed = changed_keys(before.services, services) | before.removed_services
+    return NetworkPart(
+        network,
+        settings,
+        part=before.part.updated(dict(_changes(view, before, changed))),
+        nodes=view.nodes,
+        tasks=view.tasks_in_network(network.id),
+        services=services,
+        removed_services=frozenset(key for key in changed if key in services and services[key].pending_delete),
+    )
+
+
+def _services_of(view: View, network: Network) -> dict[str, Service]:
+    """Return the services that the part may tell of, by id."""
+    if network.spec.ingress:
+        service_ids = frozenset(view.published.values()).union(*view.services_by_port.values())
+    else:
+        service_ids = view.services_in_network(network.id)
+    return {service_id: view.services[service_id] for service_id in service_ids}
+
+
+def _changes(view: View, before: NetworkPart, changed_services: set[str]) -> _Items:
+    """Yield the assignments that may differ from those `before`."""
+    network = before.network
+    tasks = view.tasks_in_network(network.id)
+    changed_nodes = changed_keys(before.nodes, view.nodes)
+    changed_tasks = changed_keys(before.tasks, tasks)
+    if before.tasks:  # else all have changed
+        changed_tasks |= {key for node_id in changed_nodes for key in view.tasks_on_node(node_id) if key in tasks}
+    for node_id in filter(network.gateways.__contains__, changed_nodes):
+        yield gateway_key(network.id, node_id), _gateway(view, network, node_id)
+    names_unready = names_unready_tasks(view) and not network.spec.ingress
+    for task_id in changed_tasks:
+        yield f"endpoint/{network.id}/{task_id}", _endpoint(view, network, task_id, names_unready=names_unready)
+    if network.spec.ingress:
+        yield from _changed_ports(view, before, changed_services)
+    else:
+        for service_id in changed_services:
+            yield f"service/{network.id}/{service_id}", _service(view, network, service_id)
+
+
+def _gateway(view: View, network: Network, node_id: str) -> Assignment | None:
+    if view.node_is_gone(node_id):
+        return None
+    node = view.nodes[node_id]
+    item = GatewayAssignment(
+        network_id=network.id,
+        node_id=node_id,
+        address=network.gateways[node_id],
+        node_address=node.status.address,
+        overlay_key=node.description.overlay_key if is_encrypted(view.cluster, network) else b"",
+        attachable_range=network.attachable_ranges.get(node_id, ""),
+        plain_containers=plain_containers(node, network),
+    )
+    return Assignment(gateway=item)
+
+
+def plain_containers(node: Node, network: Network) -> list[PlainContainer]:
+    """Return the node's containers that have joined the network without being tasks."""
+    return [one for one in node.description.plain_containers if one.network_id == network.id]
+
+
+def gateway_key(network_id: str, node_id: str) -> str:
+    """Return the key of a node's gateway, which is sent to all nodes but that one."""
+    return f"gateway/{network_id}/{node_id}"
+
+
+def names_unready_tasks(view: View) -> bool:
+    """Say whether all nodes can answer for tasks that do not serve, so that a container's two resolvers agree."""
+    return cluster_version(view.cluster) >= Release(0, 4)
+
+
+def has_names(task: Task) -> bool:
+    """Say whether a live task is found by its slot and host name: from just before its start until it has ended."""
+    if task.of_job or task.run.stopped or task.status.container.exited:
+        return False
+    return task.desired_state == TASK_STATE_RUNNING or task.status.state >= TASK_STATE_STARTING
+
+
+def default_hostname(task: Task) -> str:
+    """Return the host name that Docker gave a started container without one: the beginning of its id."""
+    if task.spec.container.hostname or not has_started(task):
+        return ""
+    short_id = _SHORT_ID.match(task.status.container.container_id)
+    return short_id[0] if short_id else ""
+
+
+def _endpoint(view: View, network: Network, task_id: str, *, names_unready: bool) -> Assignment | None:
+    task = view.tasks_in_network(network.id).get(task_id)
+    if task is None or not is_assigned(task) or view.node_is_gone(task.node_id):
+        return None
+    joined = next(attachment for attachment in task.networks if attachment.network_id == network.id)
+    if joined.unclaimed:
+        return None
+    item = EndpointAssignment(
+        task_id=task.id,
+        network_id=network.id,
+        address=joined.address,
+        node_id=task.node_id,
+        node_address=view.nodes[task.node_id].status.address,
+        service_id=task.service_id,
+        serving=is_serving(task),
+        slot=task.slot,
+    )
+    item.unready = names_unready and not item.serving and has_names(task)
+    if item.serving or item.unready:
+        item.hostname = _hostname_of(view, task)
+    return Assignment(endpoint=item)
+
+
+def _hostname_of(view: View, task: Task) -> str:
+    """What the container calls itself; without a host name in the spec, Docker gives it the beginning of its id.
+
+    A node that lies about either could take any name in the eyes of the other nodes' containers.
+    """
+    wanted, node = task.spec.container.hostname, view.nodes[task.node_id]
+    if not wanted:
+        return default_hostname(task)
+    try:
+        values = values_of(task, task.node_id, node.description)
+        hostname = machine_hostname(node)
+        return expand(wanted, Values({**values.fields, ".Node.Hostname": hostname}, values.labels))
+    except TemplateError:  # its container was refused
+        return ""
+
+
+def _changed_ports(view: View, before: NetworkPart, service_ids: set[str]) -> _Items:
+    """Yield the ports that these services hold or share, now or before."""
+    versions = filter(None, [*map(before.services.get, service_ids), *map(view.services.get, service_ids)])
+    for key in {key for service in versions for key in (*published_ports(service), *node_ports(service))}:
+        yield f"port/{key}", _port(view, before.network, key)
+
+
+def _port(view: View, network: Network, key: str) -> Assignment | None:
+    if key not in view.published:
+        return None
+    service = view.services[view.published[key]]
+    port = published_ports(service)[key]
+    if not port.published_port:
+        return None
+    item = PortAssignment(service_id=service.id, network_id=network.id, port=serving_port(service, port))
+    item.session_affinity = service.spec.endpoint.session_affinity
+    item.shared_with.extend(other.id for other in sharers(view, service, port))
+    return Assignment(port=item)
+
+
+def _service(view: View, network: Network, service_id: str) -> Assignment | None:
+    if service_id not in view.services_in_network(network.id):
+        return None
+    service = view.services[service_id]
+    if service.pending_delete and not _keeps_its_name(view, service, network):
+        return None
+    item = ServiceAssignment(
+        service_id=service_id,
+        network_id=network.id,
+        name=shortened(service.spec.annotations.name),  # a container's may be too long for DNS
+        aliases=aliases_of(service, network.id),
+        stack=stack_of(service),
+        ports=[port for port in service.spec.endpoint.ports if port.name],
+        virtual_ip=next((v.address for v in service.endpoint.virtual_ips if v.network_id == network.id), ""),
+        session_affinity=service.spec.endpoint.session_affinity,
+    )
+    return Assignment(service=item)
+
+
+def _keeps_its_name(view: View, removed: Service, network: Network) -> bool:
+    """Whether a removed service still serves its dependents in a network where no successor has taken its name."""
+    if view.id_of_name(SERVICE.number, removed.spec.annotations.name) in view.services_in_network(network.id):
+        return False
+    members = view.tasks_in_network(network.id)
+    return any(is_serving(task) and task.id in members for task in view.tasks_of_service(removed.id).values())
+
+
+def aliases_of(service: Service, network_id: str) -> list[str]:
+    """A service's further names in a network: the one within its stack, and those its attachment gives it."""
+    name, stack = service.spec.annotations.name, stack_of(service)
+    names = {alias for a in service.spec.task.networks if a.target == network_id for alias in a.aliases}
+    if stack:
+        names.add(name_in_file(stack, name))
+    return sorted(names - {name, ""})

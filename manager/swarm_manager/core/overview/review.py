@@ -1,0 +1,103 @@
+"""The warnings that take a look at much of the state.
+
+Each sort is made again when what it is about has changed. All are renewed once a minute, because time changes them
+too: a certificate nears its end, or a backup becomes overdue.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from swarm_api.kinds import SERVICE
+
+from swarm_manager.core.backups.policies import backup_inputs
+from swarm_manager.core.cluster.image_copies import Shortage, all_needs, needs_in_doubt, reported_shortages
+from swarm_manager.core.overview.backups import backup_problems
+from swarm_manager.core.overview.channels import channel_problems
+from swarm_manager.core.overview.floating import floating_problems
+from swarm_manager.core.overview.managers import Managers, manager_problems
+from swarm_manager.core.overview.nodes import stuck_problems
+from swarm_manager.core.overview.problems import Finding
+from swarm_manager.core.overview.route_problems import route_problems
+from swarm_manager.core.overview.warnings import cluster_problems, image_warnings, port_warnings
+from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.state.derived import Excerpts, are_same, changed_ids
+from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.core.state.times import SECOND_NS, Zones
+
+_MINUTE_NS = 60 * SECOND_NS
+_publishers = Excerpts(SERVICE, lambda service: bool(service.spec.endpoint.ports or service.endpoint.ports) or None)
+
+
+@dataclass(frozen=True, slots=True)
+class Review:
+    """The warnings at one moment, and what they were made of. `Review()` is the one before the first."""
+
+    view: View = field(default_factory=Snapshot)
+    managers: Managers | None = None
+    minute: int | None = None
+    of_cluster: Sequence[Finding] = ()
+    of_ports: Sequence[Finding] = ()
+    shortages: Sequence[Shortage] = ()
+    of_images: Sequence[Finding] = ()
+    route_inputs: tuple[object, ...] = ()
+    of_routes: Sequence[Finding] = ()
+    backup_inputs: tuple[object, ...] = ()
+    of_backups: Sequence[Finding] = ()
+
+    @property
+    def warnings(self) -> list[Finding]:
+        """The warnings of all sorts."""
+        return [*self.of_cluster, *self.of_ports, *self.of_images, *self.of_routes, *self.of_backups]
+
+
+def next_review(before: Review, view: View, managers: Managers, now_ns: int, wall_ns: int, zones: Zones) -> Review:
+    """Return the review of a later moment."""
+    minute = wall_ns // _MINUTE_NS
+    if minute != before.minute or view.cluster is not before.view.cluster:
+        before = Review()
+    of_cluster = before.of_cluster
+    if view is not before.view or managers != before.managers:
+        of_cluster = [
+            *manager_problems(view, managers),
+            *floating_problems(view),
+            *channel_problems(view),
+            *stuck_problems(view),
+            *cluster_problems(view, managers, wall_ns),
+        ]
+    of_routes, for_routes = before.of_routes, (route_table(view), view.certificates, view.alertings, view.nodes)
+    if not are_same(for_routes, before.route_inputs):
+        of_routes = list(route_problems(view, now_ns))
+    of_backups, for_backups = before.of_backups, backup_inputs(view)
+    if not are_same(for_backups, before.backup_inputs):
+        of_backups = list(backup_problems(view, wall_ns // SECOND_NS, zones))
+    shortages = _shortages(before, view)
+    return Review(
+        view=view,
+        managers=managers,
+        minute=minute,
+        of_cluster=of_cluster,
+        of_ports=_of_ports(before, view),
+        shortages=shortages,
+        of_images=list(image_warnings(view, shortages, now_ns)),
+        route_inputs=for_routes,
+        of_routes=of_routes,
+        backup_inputs=for_backups,
+        of_backups=of_backups,
+    )
+
+
+def _of_ports(before: Review, view: View) -> list[Finding]:
+    publishers = _publishers.of(view)
+    doubtful: Iterable[str] = publishers
+    if view.nodes is before.view.nodes:
+        doubtful = changed_ids(before.view, view, SERVICE.plural) | {
+            problem.service_id for problem, _ in before.of_ports
+        }
+    services = [view.services[service_id] for service_id in doubtful if service_id in publishers]
+    return list(port_warnings(view, services)) if services else []
+
+
+def _shortages(before: Review, view: View) -> list[Shortage]:
+    if view.nodes is not before.view.nodes:
+        return reported_shortages(view, all_needs(view))
+    return reported_shortages(view, needs_in_doubt(before.view, view, (short.name for short in before.shortages)))
