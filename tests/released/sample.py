@@ -56,6 +56,7 @@ group create team --role restarter --namespace shop
 user create alice --role viewer --group team
 join-token create --uses 2
 cluster update --insecure-registry-add 127.0.0.1:5000
+cluster update --namespace shop --max-services 50 --max-replicas 100 --max-state-size 50m
 context create laptop
 """.strip().splitlines()  # `recover` writes a snapshot, and `rejoin` gets the node a certificate that lasts
 

@@ -1,11 +1,11 @@
 """`swarm-cli info`: the cluster at a glance, also when it has no quorum; on a worker, the worker itself."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import click
 from swarm_api.client.errors import AccessError
-from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
+from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo, QuotaUsage
 from swarm_api.epochs import election_of, epoch_of
 from swarm_api.ids import short_id
 from swarm_api.node_pb2 import StatusResponse
@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import Reachability
 from swarm_api.spec.quorum_warning import count_voters
 from swarm_api.states import quorum_of
 from swarm_api.text.enums import label
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.flags.common import format_option
@@ -52,6 +53,9 @@ def info() -> None:
             table.add(f"{short_id(one.node_id)}{mark}", one.address, _status(one), votes, one.hostname)
         echo()
         print_table(table)
+    if answer.quotas:
+        echo()
+        print_table(_quota_table(answer.quotas))
     for warning in (*answer.warnings, *_own_trouble(answer)):
         echo(f"\n{warning}", color="yellow")
 
@@ -120,6 +124,8 @@ def _facts(answer: GetInfoResponse) -> list[tuple[str, str | Cell]]:
         ("Raft", f"{term}, committed {answer.commit_index}, applied {answer.applied_index}"),
         ("Version", answer.version),
     ]
+    if answer.max_state_bytes:
+        facts.append(("State", _used(answer.state_bytes, answer.max_state_bytes, size)))
     if answer.HasField("encrypted_overlays"):
         state = "encrypted by WireGuard" if answer.encrypted_overlays else "not encrypted, except with --opt encrypted"
         facts.append(("Overlays", state))
@@ -128,6 +134,27 @@ def _facts(answer: GetInfoResponse) -> list[tuple[str, str | Cell]]:
     if answer.snapshot_error:
         facts.append(("Snapshot", Cell(answer.snapshot_error, "red")))
     return facts
+
+
+def _quota_table(usages: Iterable[QuotaUsage]) -> Table:
+    titles = ("NAMESPACE", "SERVICES", "REPLICAS", "MEMORY", "DEFAULT LIMIT", "STATE")
+    table = Table([Column(title) for title in titles])
+    for usage in usages:
+        quota = usage.quota
+        unlimited = f", {usage.unlimited_replicas} without a limit" if usage.unlimited_replicas else ""
+        table.add(
+            quota.namespace,
+            _used(usage.services, quota.max_services),
+            _used(usage.replicas, quota.max_replicas),
+            _used(usage.memory_bytes, quota.max_memory_bytes, size) + unlimited,
+            size(quota.default_memory_bytes) if quota.default_memory_bytes else "-",
+            _used(usage.state_bytes, quota.max_state_bytes, size),
+        )
+    return table
+
+
+def _used(amount: int, limit: int, shown: Callable[[int], str] = str) -> str:
+    return f"{shown(amount)} of {shown(limit)}" if limit else shown(amount)
 
 
 def _quorum(answer: GetInfoResponse) -> Cell:

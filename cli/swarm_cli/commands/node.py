@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 import click
-from swarm_api.client.errors import DeniedError
+from swarm_api.client.errors import DeniedError, RequestError
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
 from swarm_api.objects_pb2 import Node
@@ -225,8 +225,7 @@ node.add_command(rebalance)
 @ignore_budget_option
 def promote(names: tuple[str, ...], ignore_budget: bool) -> None:
     """Promote nodes to managers."""
-    if warning := warning_of_promotion(current().client.info(), len(names)):
-        warn(warning)
+    _warn_of_promotion(names)
     _set_role(names, NodeRole.NODE_ROLE_MANAGER, "promoted to a manager", ignore_budget=ignore_budget)
 
 
@@ -241,6 +240,18 @@ def demote(names: tuple[str, ...], yes: bool, ignore_budget: bool) -> None:
     """
     _ask_for_demotion(names, yes=yes)
     _set_role(names, NodeRole.NODE_ROLE_WORKER, "demoted to a worker", ignore_budget=ignore_budget)
+
+
+def _warn_of_promotion(names: tuple[str, ...]) -> None:
+    client = current().client
+    info = client.info()
+    new_voters = set()
+    for name in names:
+        with suppress(RequestError):  # its promotion says what is wrong, and the others go on
+            new_voters.add(client.nodes.get(name).id)
+    new_voters -= {manager.node_id for manager in info.managers if manager.voter}
+    if warning := warning_of_promotion(info, len(new_voters)):
+        warn(warning)
 
 
 def _ask_for_demotion(names: tuple[str, ...], *, yes: bool) -> None:

@@ -21,6 +21,7 @@ from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, SIZE, Number, ParamType
+from swarm_cli.flags.quotas import apply_quotas, check_quota_flags, has_quota_flags, quota_options
 from swarm_cli.flags.service import STRATEGIES
 from swarm_cli.flags.web import apply_web, certificate_option, web_options
 from swarm_cli.local import consent
@@ -96,7 +97,9 @@ def inspect() -> None:
     type=click.Choice([*_POLICIES, _INHERIT]),
     help="Privilege policy for containers. With --namespace, 'inherit' uses the cluster's policy.",
 )
-@click.option("--namespace", metavar="NAME", help="Set the policy of this namespace: a stack, or a prefix of names.")
+@click.option(
+    "--namespace", metavar="NAME", help="Set the policy or quota of this namespace: a stack, or a prefix of names."
+)
 @click.option(
     "--bind-root",
     "bind_roots",
@@ -104,6 +107,7 @@ def inspect() -> None:
     metavar="PATH",
     help="Host folder that services may mount under --policy restricted; repeatable.",
 )
+@quota_options
 @click.option("--task-history-limit", type=Number(min=1, max=1000), help="Number of past tasks to keep for each slot.")
 @click.option(
     "--kept-logs-age",
@@ -182,8 +186,9 @@ def update(**given: Any) -> None:
         raise click.UsageError("Nothing to change: give a setting, such as --policy.")
     if given["policy"] and given["allow_privileged"] is not None:
         raise click.UsageError("give --policy or --allow-privileged, not both")
-    if given["policy"] is None and (given["namespace"] or given["bind_roots"]):
-        raise click.UsageError("--namespace and --bind-root go with --policy")
+    check_quota_flags(given)
+    if given["policy"] is None and not has_quota_flags(given) and (given["namespace"] or given["bind_roots"]):
+        raise click.UsageError("--namespace and --bind-root go with --policy; --namespace also with a quota")
     if given["bind_roots"] and given["policy"] != "restricted":
         raise click.UsageError("--bind-root goes with --policy restricted; the others allow most folders")
     if given["policy"] == _INHERIT and not given["namespace"]:
@@ -208,6 +213,7 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
             getattr(spec, attribute).CopyFrom(given[flag])
     for flag, listed in (("registry_mirror", spec.registry_mirrors), ("insecure_registry", spec.insecure_registries)):
         _edit_list(listed, given[f"{flag}_add"], given[f"{flag}_rm"])
+    apply_quotas(spec, given)
     apply_web(spec.web, given)
     if given["docker_port"] is not None:
         spec.docker_port = given["docker_port"]

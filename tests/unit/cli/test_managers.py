@@ -78,6 +78,14 @@ def test_a_second_manager_is_warned_of_before_it_is_made(cluster: ServedCluster,
     assert done.err.startswith("Warning: Two managers tolerate no failure")
 
 
+@pytest.mark.parametrize("names", [("n1", "n2", "n3"), ("n2", "n3", "n3")], ids=" ".join)
+def test_a_promotion_counts_only_new_managers(cluster: ServedCluster, swarm: Run, names: tuple[str, ...]) -> None:
+    cluster.add_node("n2")
+    cluster.add_node("n3")
+    done = swarm("node", "promote", *names)
+    assert (done.code, done.err) == (0, "")
+
+
 @pytest.mark.parametrize(
     ("voters", "dead", "count", "text"),
     [

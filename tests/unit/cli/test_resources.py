@@ -454,6 +454,7 @@ def test_a_refusal_names_the_namespace_whose_policy_counts(cluster: ServedCluste
     ("words", "said"),
     [
         ("--namespace shop", "go with --policy"),
+        ("--namespace= --max-state-size 5m", "--namespace is empty"),
         ("--policy baseline --bind-root /srv", "goes with --policy restricted"),
         ("--policy inherit", "name it with --namespace"),
         ("--policy restricted --bind-root /", "'/' cannot be opened to services"),

@@ -1,5 +1,6 @@
 """What clients are shown before a restore, and that just this happens."""
 
+import grpc
 import pytest
 from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.client import Client, ClientError
@@ -8,6 +9,7 @@ from swarm_api.specs_pb2 import Permission, RoleBinding
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.unprotected import unprotected_data
+from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli.test_backup_restores import shop as shop
 from tests.unit.served_cluster import on_loop
@@ -83,3 +85,13 @@ def test_data_without_a_backup_are_listed_for_those_who_may_see_them(shop, clust
         assert [copy.repair.action for copy in unprotected_data(view, covered_copies(view), allowed)] == actions
     cluster.lose_node("n3")
     assert "wiki_c on n3: out of reach" in swarm("backups", "ls").err
+
+
+@pytest.mark.parametrize("work", ["restore", "backup"])
+def test_a_wait_outlasts_a_failover_that_ends_other_calls(shop, cluster, client, work):
+    shop.start()
+    started = client.restores.start(RestoreBackupsRequest(volume="shop_data")).restores
+    with Client.connect(budget_s=0.001) as hasty:
+        waits = {"restore": hasty.restores.wait(started), "backup": hasty.backups.wait({"shop_data": "ended"})}
+        cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "no leader is known")] * 2
+        assert len(list(waits[work])) == 1

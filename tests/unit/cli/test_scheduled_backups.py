@@ -83,6 +83,24 @@ def shop(cluster, swarm, tmp_path):
     assert made.leader.cancel(), made.leader.exception()
 
 
+def test_a_run_of_all_takes_as_many_commits_as_its_records_need(shop, swarm):
+    names = [f"v{number}" for number in range(5)]
+    mounts = ", ".join(f"'{name}:/{name}'" for name in names)
+    shop.fault = "hang"
+    policy = "{keep: 1}" + "".join(f"}}\n  {name}: {{x-backup: {{keep: 1}}" for name in names)
+    shop.start(policy, f"  app: {{image: app, volumes: [{mounts}]}}\n")
+    until(lambda: len(shop.core.snapshot.backup_series) == 6)
+    for series in map(copy_of, shop.core.snapshot.backup_series.values()):
+        series.prune_error = "as long as many records " * 16_000
+        on_loop(shop.core.put, series)
+
+    assert swarm("backups", "run", "--detach").code == 0
+
+    assert all(series.run.id for series in shop.core.snapshot.backup_series.values())
+    for batch in on_loop(shop.core.ring.since, 0):
+        assert sum(event.new.ByteSize() for event in batch.events if event.new) < 2**20
+
+
 def test_dumps_are_recorded_and_expire(shop, swarm):
     shop.start("{dump: dump -p hush, keep: 1, service: db}", "  app: {image: app, volumes: ['data:/d']}\n")
     for number in (1, 2):

@@ -158,6 +158,7 @@ OF_ADMINS = _lines("""
     ca status
     cluster finalize --yes
     cluster update --task-history-limit 3
+    cluster update --namespace shop --max-replicas 1 --default-memory-limit 64m
     cluster update --autolock on && unlock-key
     cluster log-drain set http://127.0.0.1:{closed}/push
     cluster log-drain set http://127.0.0.1:{closed}/push && cluster log-drain rm
