@@ -5,6 +5,7 @@
   scripts/soak network --faults kill,power --seconds 60  only these
   scripts/soak arm64                                     the package for arm64, under emulation
   scripts/soak firewalls                                 nodes with ufw and firewalld
+  scripts/soak hour                                      examples/shop at a fast pace, and nothing may grow
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
   scripts/soak kernels                                   the networks on the kernels of Debian 12 and 13
   scripts/soak python 3.14                               the tests without an engine, on another Python
