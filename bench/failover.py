@@ -8,7 +8,8 @@ Client     one, which repeats its create until it is accepted. Ours knows all th
            the one that is killed. Docker's is connected to a manager that survives, for it can know only one.
 Killed     `manager`: our swarm-manager process; `daemon`: it together with the node's daemon that would start it
            again; the peer: the leader's dockerd, which is manager and worker in one
-Rounds     --rounds of the first, --daemon-rounds of the second, --peer-rounds of the peer (10 to 16 s each)
+Rounds     --rounds of the first, --daemon-rounds of the second, --peer-rounds of the peer (10 to 16 s each);
+           --named-rounds of the second with the image's name in place of its id, for which all managers are asked
 Checked    the service exists once, and every manager takes part again before the next round
 """
 
@@ -21,7 +22,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from bench.arena import Arena, both_up, parser
+from bench.arena import IMAGE, Arena, both_up, parser
 from bench.containers import ContainerWatch
 from bench.docker_swarm import DockerSwarm
 from bench.figures import Check, Figure, Limit, Report
@@ -45,14 +46,16 @@ class Round:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    options = parser(__doc__, rounds=20, daemon_rounds=5, peer_rounds=3).parse_args(argv)
+    options = parser(__doc__, rounds=20, daemon_rounds=5, named_rounds=5, peer_rounds=3).parse_args(argv)
     report = Report("failover")
     with both_up(options.testbed) as (arena, ours, peer):
-        killed = [_ours(arena, ours, f"fm{n}", [], report) for n in range(options.rounds)]
-        with_daemon = [_ours(arena, ours, f"fd{n}", [DAEMON], report) for n in range(options.daemon_rounds)]
+        killed = [_ours(arena.image_id, ours, f"fm{n}", [], report) for n in range(options.rounds)]
+        with_daemon = [_ours(arena.image_id, ours, f"fd{n}", [DAEMON], report) for n in range(options.daemon_rounds)]
+        named = [_ours(IMAGE, ours, f"fn{n}", [DAEMON], report) for n in range(options.named_rounds)]
         docker = [_peer(arena, peer, f"fp{n}", report) for n in range(options.peer_rounds)]
     for what, rounds in (("manager killed", killed), ("manager and daemon killed", with_daemon)):
         report.figures += _figures(what, rounds, docker, peer.name)
+    report.figures += _figures("manager and daemon killed, image by name", named, docker, peer.name)
     report.print()
     return 1 if report.failed else 0
 
@@ -66,14 +69,12 @@ def _figures(what: str, ours: Sequence[Round], peer: Sequence[Round], peer_name:
     ]
 
 
-def _ours(arena: Arena, side: Raftswarm, name: str, also: Sequence[str], report: Report) -> Round:
+def _ours(image: str, side: Raftswarm, name: str, also: Sequence[str], report: Report) -> Round:
     victim, survivors = _settled(side)
     with side.client([victim, *survivors]) as client:
         client.info()  # connected to the manager that will die
         doomed = [pid for program in also for pid in pids(victim, program)] + side.processes_of_manager(victim)
-        found = _measure(
-            side, name, side.hosts, doomed, lambda: side.create_with(client, name, arena.image_id, replicas=1)
-        )
+        found = _measure(side, name, side.hosts, doomed, lambda: side.create_with(client, name, image, replicas=1))
     if also:
         side.start_daemon(victim)
     _aftermath(side, name, report)

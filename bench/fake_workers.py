@@ -39,7 +39,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.barrier import Barrier
-from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_session_channel
+from swarm_worker.manager_link.channels import ChannelPool, open_session_channel
 from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.session import Session
 
@@ -63,6 +63,7 @@ class Wanted:
     count: int
     start_s: float = 0.1
     unrest_s: float = 0.0  # for so long their tasks fail again and again, after LIVES_S each
+    joins_at_once: int = JOINS_AT_ONCE
 
 
 @dataclass(frozen=True)
@@ -194,7 +195,7 @@ class _Crew:
     def __init__(self, wanted: Wanted) -> None:
         self._wanted = wanted
         self._workers: dict[asyncio.Task[None], tuple[FakeWorker, Session]] = {}
-        self._joining = asyncio.Semaphore(JOINS_AT_ONCE)
+        self._joining = asyncio.Semaphore(wanted.joins_at_once)
 
     async def join(self) -> None:
         """Let all of them join; a join ends with the first session."""
@@ -202,23 +203,21 @@ class _Crew:
             JoinToken.parse(self._wanted.token).secret, identity.JOINER_WORKER, identity.utc_now()
         )
         joiner = NodeCredentials(self._wanted.ca_pem.encode(), identity_of_joiner, key)
-        channel = open_channel(self._wanted.managers[0], joiner)
-        try:
-            async with asyncio.TaskGroup() as group:
-                for number in range(self._wanted.first, self._wanted.first + self._wanted.count):
-                    group.create_task(self._join_in_turn(CaStub(channel), f"fake-{number:05d}"))
-        finally:
-            await channel.close(None)
+        async with asyncio.TaskGroup() as group:
+            for number in range(self._wanted.first, self._wanted.first + self._wanted.count):
+                group.create_task(self._join_in_turn(joiner, f"fake-{number:05d}"))
 
-    async def _join_in_turn(self, authority: "CaAsyncStub", name: str) -> None:
-        async with self._joining:  # managers refuse joins while many nodes have never reported
-            session = await self._join(authority, name)
+    async def _join_in_turn(self, joiner: NodeCredentials, name: str) -> None:
+        async with self._joining:
+            session = await self._join(joiner, name)
             await session.connected.wait()
 
-    async def _join(self, authority: "CaAsyncStub", name: str) -> Session:
+    async def _join(self, joiner: NodeCredentials, name: str) -> Session:
         key_pem, csr_pem = identity.new_key_and_csr()
         request = IssueNodeCertificateRequest(csr_pem=csr_pem, hostname=name, request_id=new_id())
-        issued = await _issued(authority, request)
+        # This kind of channel pauses after a failed handshake. A real machine does not dial again at all.
+        async with open_session_channel(self._wanted.managers[0], joiner) as channel:
+            issued = await _issued(CaStub(channel), request)
         own = NodeCredentials(issued.ca_pem, issued.certificate_pem, key_pem)
         worker = FakeWorker(name, self._wanted.start_s, self._wanted.unrest_s)
         session = Session(

@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict, fields
+from dataclasses import asdict, fields, replace
 from pathlib import Path
 from typing import IO
 
@@ -30,8 +30,15 @@ class Fleet:
     """The fake workers of a cluster, as their processes tell."""
 
     def __init__(
-        self, managers: Sequence[ManagerProcess], count: int, folder: Path, processes: int = PROCESSES
+        self,
+        managers: Sequence[ManagerProcess],
+        count: int,
+        folder: Path,
+        processes: int = PROCESSES,
+        *,
+        at_once: bool = False,
     ) -> None:
+        """They join a few at a time, or all `at_once`."""
         self._changed = threading.Condition()
         self._standings: dict[int, Standing] = {}
         self._children: list[subprocess.Popen[str]] = []
@@ -39,7 +46,8 @@ class Fleet:
         addresses = [manager.address for manager in managers]
         for number in range(processes):
             first, last = count * number // processes, count * (number + 1) // processes
-            self._spawn(Wanted(addresses, token, ca_pem, first + 1, last - first), folder / f"workers{number}.log")
+            wanted = Wanted(addresses, token, ca_pem, first + 1, last - first)
+            self._spawn(replace(wanted, joins_at_once=count) if at_once else wanted, folder / f"workers{number}.log")
 
     def _spawn(self, wanted: Wanted, log: Path) -> None:
         with log.open("ab") as errors:

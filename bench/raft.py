@@ -9,7 +9,7 @@ Peer       etcd with fsync, and TLS with client certificates between clients, pe
            etcd's figures hold more work than ours, and with many calls outstanding they are the client's limit.
 Rows       --rows speed: commits and reads, turns of both sides interleaved, --rounds each of --load-s seconds
            --rows api: configs of 1 KB created through the Control API of whole managers, by our Python client over
-           the leader's local socket: the same gRPC client on both sides
+           the leader's local socket: the same gRPC client on both sides. Then again with 1,000 services
            --rows faults: the leader killed, cut off, frozen, --fault-rounds each, until the next commit that was
            begun after the fault; etcd's leader killed --peer-rounds times
            --rows disk: restarts of a follower (from the start of its process until it has applied what it had), and

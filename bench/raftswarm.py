@@ -16,6 +16,7 @@ from swarm_api.client.errors import AlreadyExistsError, ClientError, NotFoundErr
 from swarm_api.defaults import API_PORT, RUN_DIR
 from swarm_api.naming import SERVICE_NAME_LABEL
 from swarm_api.objects_pb2 import REACHABILITY_REACHABLE, Node
+from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import NetworkSpec
 from swarm_api.types_pb2 import NODE_STATE_READY, TaskState
 
@@ -47,6 +48,9 @@ class Raftswarm:
             token = tokens.manager if number <= MANAGERS else tokens.worker
             host.run(["swarm-cli", "join", "--token", token, f"{first.address}:{API_PORT}"])
         wait_healthy(self)
+        versions = {node.description.raftswarm_version for node in self._nodes()}
+        if versions != {VERSION}:
+            raise BenchError(f"the hosts run Raftswarm {', '.join(sorted(versions))}, but {VERSION} is to be measured")
 
     def client(self, asked: Sequence[Host] = ()) -> Client:
         """A client that knows the local sockets of these hosts' managers, or of all, and asks the first first."""

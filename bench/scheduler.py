@@ -54,6 +54,7 @@ def snapshot_of(nodes: int, tasks: int, *, constrained: bool) -> Snapshot:
     txn = Transaction(Snapshot())
     for number in range(nodes):
         node = Node(id=f"node{number:021d}")
+        node.description.hostname = f"n{number}"
         node.status.state = NodeState.NODE_STATE_READY
         node.spec.annotations.labels["third"] = "yes" if number % 3 == 0 else "no"
         txn.put(ObjectKind.OBJECT_KIND_NODE, node)

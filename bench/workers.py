@@ -1,6 +1,8 @@
 """How three managers fare with a thousand workers: real managers with real disks, workers that only pretend to run.
 
-Measured   create    seconds until all tasks (--services services of --replicas each) are known to run
+Measured   join      seconds and the leader's CPU until all workers have a session; the run fails if the term changed
+           create    seconds until all tasks (--services services of --replicas each) are known to run, and
+                     the leader's CPU for that
            rest      CPU of each manager as a share of one core, over --rest-s seconds, with every worker's heartbeat
                      once a second (beyond 500 workers: 500 a second together); and its resident memory
            lost      seconds until all tasks run again after the worker with the most tasks fell silent (it is
@@ -9,6 +11,7 @@ Measured   create    seconds until all tasks (--services services of --replicas 
            failover  seconds from kill -9 of the leader to the next accepted create, and until all workers have
                      a session again; then, after --watch-s seconds more, the nodes that were down at any moment since
                      the kill, and the tasks that were replaced; and the new leader's memory
+Short      --workers 500 --services 15 --until rest --rest-s 10, or --at-once --until join
 Clock      starts right before the request or the fault; stops when the last worker has the leader's word that its
            report is committed
 Fake       a worker's engine: tasks take 0.1 s to start. Sessions, certificates and reports are a worker's own (see
@@ -41,6 +44,7 @@ JOIN_S, CREATE_S, SETTLE_S = 360.0, 240.0, 5.0
 CREATE_LIMIT = (Limit("worst", 60.0),)
 CPU_LIMIT = (Limit("worst", 50.0),)
 MEMORY_LIMIT = (Limit("worst", 700.0),)
+PHASES = ("join", "create", "rest", "lost", "scale", "failover")
 NONE = (Limit("worst", 0.0),)
 
 
@@ -75,18 +79,18 @@ class Scale:
             self._fleet.stop()
 
     def _measure(self) -> None:
-        self._join()
-        self._create()
-        time.sleep(SETTLE_S)
-        self._rest()
-        self._lose()
-        self._scale()
-        self._fail_over()
+        steps = (self._join, self._create, self._rest, self._lose, self._scale, self._fail_over)
+        for step in steps[: PHASES.index(self._options.until) + 1]:
+            step()
 
     def _join(self) -> None:
         workers, began_ns = self._options.workers, time.time_ns()
+        leader = _pid(self._leader())
+        term, spent_s = self._client.info().term, cpu_seconds(leader)
         at_ns = self._fleet.wait(lambda now: now.sessions == workers, f"{workers} workers' sessions", JOIN_S)
         self._took(f"{workers} workers join", began_ns, at_ns)
+        self._add("join: CPU seconds of the leader", "s", [cpu_seconds(leader) - spent_s])
+        self._add("join: elections", "", [self._client.info().term - term], NONE)
 
     def _create(self) -> None:
         leader, before, began_ns = self._leader(), Spent.now(self._managers), time.time_ns()
@@ -101,6 +105,7 @@ class Scale:
         self._add("create: CPU seconds of the leader", "s", [used_s])
 
     def _rest(self) -> None:
+        time.sleep(SETTLE_S)
         leader, before = self._leader(), Spent.now(self._managers)
         time.sleep(self._options.rest_s)
         after = Spent.now(self._managers)
@@ -194,7 +199,8 @@ def _memory_mib(manager: ManagerProcess) -> float:
 def main(argv: Sequence[str] | None = None) -> int:
     options = _parser().parse_args(argv)
     with _folder(options) as folder, managers_up(folder) as managers:
-        scale = Scale(managers, Fleet(managers, options.workers, folder, options.processes), options)
+        fleet = Fleet(managers, options.workers, folder, options.processes, at_once=options.at_once)
+        scale = Scale(managers, fleet, options)
         reached = _run(scale)
     scale.report.print()
     return 1 if scale.report.failed or not reached else 0
@@ -225,6 +231,8 @@ def _parser() -> argparse.ArgumentParser:
     numbers = {"workers": 1000, "services": 30, "replicas": 1000, "rest-s": 60, "watch-s": 30, "processes": PROCESSES}
     for name, number in numbers.items():
         parser.add_argument(f"--{name}", type=int, default=number, help=f"default: {number}")
+    parser.add_argument("--at-once", action="store_true", help="all workers join at the same moment")
+    parser.add_argument("--until", choices=PHASES, default=PHASES[-1], help="the last phase (default: failover)")
     parser.add_argument("--folder", default="/var/tmp", help="on a real disk (default: /var/tmp)")
     parser.add_argument("--keep-logs", type=Path, help="put disks and logs into this folder, and leave them there")
     return parser
