@@ -19,7 +19,9 @@ from swarm_api.routing.labels import read as label_reader
 from swarm_api.spec import archives, templates, validation_common
 from swarm_api.syntax import ports
 from swarm_manager.control import compose_text, stack_history, stack_plan
+from swarm_manager.core import quotas
 from swarm_manager.core.allocate import subnets
+from swarm_manager.core.orchestrate import reap
 from swarm_manager.http.docker import app as docker_app
 from swarm_manager.http.docker import call as docker_call
 from swarm_manager.http.docker import port as docker_port
@@ -53,6 +55,7 @@ def seconds(*milliseconds):
 #: For each table, its rows with the numbers that they must state, in order. Sizes are in bytes.
 TABLES = {
     "start/limits.md#sizes": {
+        "[the state](#the-state)": [defaults.MAX_STATE_BYTES, quotas.PEAK_FACTOR, quotas.WARNING_PERCENT],
         "a secret or config": [defaults.MAX_SECRET_SIZE_BYTES],
         "a compose file, as it is read": [
             reader.MAX_SIZE_BYTES,
@@ -89,6 +92,7 @@ TABLES = {
             about_the_size_of(subnets._ROOMY_PREFIX_LENGTH),
             about_the_size_of(defaults.SUBNET_PREFIX_LENGTH),
         ],
+        "ended tasks kept of a replica": [defaults.TASK_HISTORY_LIMIT, reap.MAX_KEPT_ATTEMPTS],
         "revisions kept of a service": [defaults.SERVICE_HISTORY_LIMIT],
         "revisions kept of a stack": [defaults.STACK_HISTORY_LIMIT, defaults.MAX_OBJECT_SIZE_BYTES],
         "events kept": [change_sets.EVENTS, change_sets.EVENTS_SIZE_BYTES],
