@@ -55,7 +55,7 @@ def test_eight_containers_run_spread_over_the_machines(rnn: Swarm) -> None:
 
 
 def test_the_published_port_answers_on_every_host_and_the_count_goes_up(rnn: Swarm) -> None:
-    wait_until(lambda: bool(answer(rnn.hosts[0], "127.0.0.1")), "a first answer", 60)
+    rnn.wait(lambda: all(answer(host, "127.0.0.1") for host in rnn.hosts), "a first answer on each host", 60)
     counts = []
     for asker in rnn.hosts:
         for address in ("127.0.0.1", *(host.address for host in rnn.hosts)):
@@ -72,6 +72,9 @@ def test_dns_follows_scaling(rnn: Swarm) -> None:
     wait_until(lambda: len(names_in_dns(rnn, "tasks.worker")) == 2, "two workers in DNS", 60)
     # The virtual address stays; but who is asked may be one of those that are being stopped.
     wait_until(lambda: len(names_in_dns(rnn, "worker")) == 1, "one virtual address in DNS", 60)
+    # That was one node's DNS. A worker stops only when all nodes have taken it out of load balancing.
+    label = "swarm.service.name=rnn_worker"
+    rnn.wait(lambda: sum(len(host.engine.containers(label=label)) for host in rnn.hosts) == 2, "two workers", 60)
     seen = {answer(rnn.hosts[0], rnn.hosts[1].address).get("worker") for _ in range(12)}
     assert len(seen - {None}) == 2 and None not in seen
 

@@ -26,14 +26,17 @@ def watched(swarm: Swarm, service: str) -> Iterator[list[int]]:
     is_over = threading.Event()
 
     def count() -> None:
+        before: set[str] | None = None
         while not is_over.is_set():
-            counts.append(
-                sum(
-                    found["Labels"].get("swarm.service.name") == service
-                    for host in swarm.hosts
-                    for found in host.engine.containers()
-                )
-            )
+            now = {
+                str(found["Id"])
+                for host in swarm.hosts
+                for found in host.engine.containers()
+                if found["Labels"].get("swarm.service.name") == service
+            }
+            if now == before:  # engines are asked in turn: one slow round may miss both a task and its successor
+                counts.append(len(now))
+            before = now
 
     watcher = threading.Thread(target=count)
     watcher.start()
@@ -114,7 +117,8 @@ def test_a_refusal_says_which_nodes_lack_what(swarm: Swarm) -> None:
     swarm.cli(*create, "--reserve-memory", "1000g", IMAGE, "sleep", "1")
 
     def why() -> str:
-        return str(swarm.ask("service", "ps", "huge")["tasks"][0]["status"].get("err", ""))
+        tasks = swarm.ask("service", "ps", "huge")["tasks"]
+        return str(tasks[0]["status"].get("err", "")) if tasks else ""
 
     wait_until(lambda: bool(why()), "a reason", 60)
     assert why() == "No suitable node: 5 nodes lack memory for a reservation of 1024000 MiB."

@@ -13,6 +13,7 @@ from testbed.host import Host
 from testbed.process import wait_until
 from testbed.swarm import STATE_DIR, Document, Swarm
 from tests.e2e.test_bad_input import refused
+from tests.e2e.test_network_modes import restart_daemon
 
 IMAGE = "busybox:local"
 
@@ -197,15 +198,13 @@ def test_a_machine_that_takes_another_s_name_gets_none_of_its_secrets(swarm: Swa
     _, n2, n3 = swarm.hosts
     swarm.cli("secret", "create", "of-n2", data)
     n3.run(["hostname", "n2"])
-    n3.kill("swarm-worker")
-    swarm.start_daemon(n3)
+    restart_daemon(swarm, n3)
     wait_until(lambda: "host name n2 (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 60)
     create(swarm, "picky", "--replicas", "4", "--secret", "of-n2", node="n2")
     assert (len(containers(n2, "picky")), containers(n3, "picky")) == (4, [])
     assert "has the host name n2 already" in refused(swarm, "node", "update", "--accept", "n3")
     n3.run(["hostname", "n3b"])
-    n3.kill("swarm-worker")
-    swarm.start_daemon(n3)
+    restart_daemon(swarm, n3)
     wait_until(lambda: "host name n3b (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 60)
     swarm.cli("node", "update", "--accept", "n3")
     create(swarm, "there", node="n3b")

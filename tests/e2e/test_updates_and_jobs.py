@@ -109,6 +109,8 @@ def website(swarm: Swarm) -> str:
     health = ("--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "2s")
     flags = ("--init", "--update-parallelism", "3", "--update-monitor", "1s", *health)
     swarm.cli("service", "create", "--name", "site", "--replicas", "6", "-p", "8098:80", *flags, *SH, serve)
+    asks = [(host, ["curl", "-fsS", "-m3", f"http://{host.address}:8098/"]) for host in swarm.hosts]
+    swarm.wait(lambda: all(host.run(curl).stdout for host, curl in asks), "a first answer on each host", 60)
     return "site"
 
 
