@@ -38,7 +38,7 @@ def test_up_ps_scale_and_down_in_a_folder(swarm: Swarm, folder: Path) -> None:
     here("scale web=5")
     assert swarm.running("shop") == 5
     here("down")
-    assert "shop_web" not in swarm.cli("service", "ls").stdout
+    swarm.wait(lambda: "shop_web" not in swarm.cli("service", "ls").stdout, "the end of the service", 60)
 
 
 STUBBORN = """\

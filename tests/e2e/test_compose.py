@@ -85,6 +85,7 @@ def test_hooks_links_empty_commands_and_binds_of_files(swarm: Swarm, tmp_path: P
     (tmp_path / "compose.yaml").write_text(KEYS.replace("FOLDER", str(tmp_path)))
     swarm.cli("stack", "deploy", "-c", tmp_path / "compose.yaml", "keys")
     assert "started /etc 7" in said.read_text()
+    swarm.wait(lambda: {"0 arguments", "alone"} <= set(said.read_text().splitlines()), "the lines of the commands", 60)
     swarm.cli("stack", "rm", "keys")
     assert sorted(said.read_text().splitlines()) == ["0 arguments", "alone", "started /etc 7", "stopping"]
 

@@ -156,6 +156,7 @@ def test_a_worker_is_killed_and_adopts_its_containers(web: Swarm) -> None:
     pids = {c["Id"] for c in host.engine.containers()}
     web.cli("cluster", "update", "--node-down-after", "60s")  # a busy machine starts it late
     host.kill("swarm-worker")
+    web.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the daemon's end", 60)
     web.start_daemon(host)
     web.wait(lambda: not web.cli("node", "logs", "--tail", "1", host.name, check=False).returncode, "its session", 60)
     web.cli("cluster", "update", "--node-down-after", f"{NODE_DOWN_AFTER_S:g}s")

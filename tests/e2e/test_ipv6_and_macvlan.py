@@ -129,7 +129,7 @@ def test_fixed_addresses_move_with_their_task(swarm: Swarm, tmp_path) -> None:
         for url in ("172.30.5.2", "-g [fd00:7::53]", "-6 web"):
             ask = f"curl -sm 5 {url} || true"
             swarm.wait(lambda ask=ask, node=node: f"on-{node}" in inside(swarm, "fixed_client.1", ask), url, 60)
-    assert inside(swarm, "fixed_client.1", "dig +short tasks.web AAAA") == "fd00:7::53"
+    swarm.wait(lambda: inside(swarm, "fixed_client.1", "dig +short tasks.web AAAA") == "fd00:7::53", "its name", 60)
     swarm.cli("stack", "rm", "fixed")
 
 

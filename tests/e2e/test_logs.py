@@ -103,6 +103,7 @@ def test_followed_lines_outlive_every_fault(counting: Swarm, testbed: Testbed, f
 def test_a_node_that_does_not_answer_is_named_and_the_others_lines_come(swarm: Swarm) -> None:
     create = ("service", "create", "--name", "hello", "--mode", "global", "--on-disconnect", "keep", "--init")
     swarm.cli(*create, IMAGE, "sh", "-c", "echo hello; sleep 3600")
+    swarm.wait(lambda: swarm.cli("service", "logs", "hello").stdout.count("hello\n") == 5, "a line of each task", 60)
     frozen = swarm.hosts[4]
     frozen.cgroup.freeze()
     try:
@@ -154,6 +155,7 @@ def test_a_worker_s_log_is_read_from_the_journal(swarm: Swarm) -> None:
     as_worker = ("systemd-cat", "--identifier=swarm-worker")
     host.run([*as_worker, "echo", "of an earlier worker"])
     host.kill("swarm-worker")
+    swarm.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the daemon's end", 60)
     # systemd tells a unit which stream is the journal's; systemd-cat does so only in later versions.
     start = "JOURNAL_STREAM=$(stat -Lc %d:%i /proc/self/fd/2) exec swarm-worker"
     host.spawn([*as_worker, "sh", "-c", start], host.folder / "daemon.log")
