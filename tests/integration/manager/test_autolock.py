@@ -127,6 +127,7 @@ def test_all_lose_power_locked_and_with_the_keys_everything_acknowledged_is_ther
     assert {one.spec.annotations.name for one in found} == {"a-service-of-ours", "created-last"}
     assert refused(managers[0], new) == "FAILED_PRECONDITION: This manager is not locked."
     wait_for("the late one to follow", lambda: wrapped_by(late) == wrapped_by(others[0]))
+    managers[0].wait_until_serving()  # as a follower it may know the leader, and still be catching up
     set_autolock(managers[0], on=False)
     for manager in managers:
         wait_for("keys that lie open", lambda manager=manager: not wrapped_by(manager))

@@ -47,6 +47,14 @@ class Connection:
         self._socket.close()
 
 
+def connect_if_listening(manager: ManagerProcess) -> Connection | None:
+    """None while the manager replaces its server: it ends the old one's connections before it opens the port again."""
+    try:
+        return Connection(manager)
+    except ConnectionRefusedError:
+        return None
+
+
 def end_of(connection: Connection, until: datetime) -> bool:
     while utc_now() < until:
         if connection.has_ended():
@@ -74,7 +82,7 @@ def test_connections_end_before_a_certificate_that_lives_shorter_than_the_one_be
     set_validity(manager, VALID_S)
     renew(manager)
     wait_for("the connections of before to end", lasting.has_ended)
-    short = wait_for("a connection", lambda: Connection(manager))
+    short = wait_for("a connection", lambda: connect_if_listening(manager))
     assert (short.not_after - utc_now()).total_seconds() <= VALID_S
     assert end_of(short, short.not_after), "a connection outlived its client's certificate"
     for connection in (lasting, short):
