@@ -158,7 +158,8 @@ def test_a_dead_manager_is_shown_taken_out_and_comes_back_as_a_worker(swarm: Swa
         return bool(node["role"] == node["spec"]["role"] == "worker") and not _has(fourth, "swarm-manager")
 
     swarm.wait(is_a_worker, "it to continue as a worker", 60)
-    assert "members.json" not in fourth.run(["ls", "/var/lib/raftswarm/manager"], check=False).stdout
+    gone = ["test", "!", "-e", "/var/lib/raftswarm/manager/members.json"]
+    swarm.wait(lambda: fourth.run(gone, check=False).returncode == 0, "its manager's data to be deleted", 60)
     swarm.cli("cluster", "update", "--autopilot", "off")
 
 
