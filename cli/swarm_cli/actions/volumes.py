@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from swarm_api.client.client import Client
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.client.resources import make_filter
-from swarm_api.client.waiting import poll_volume
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
@@ -49,8 +48,8 @@ def follow_move(client: Client, names: Sequence[str], move_id: str, timeout_s: f
     began = moving_at = time.monotonic()
     shown: dict[str, str] = {}
     while True:
-        polled = (poll_volume(client.connection, name) for name in names)
-        volumes = [volume for volume in polled if volume.move.id == move_id]
+        with client.connection.waiting():
+            volumes = [volume for volume in map(client.volumes.get, names) if volume.move.id == move_id]
         if not volumes:
             raise CliError("Another move has followed this one; see 'swarm-cli volume ls'.")
         first = volumes[0]

@@ -14,7 +14,7 @@ from swarm_api.backups_pb2 import (
     RunBackupsResponse,
 )
 from swarm_api.backups_pb2_grpc import BackupsStub
-from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection, answers_of
+from swarm_api.client.channel import ManagerConnection, answers_of
 from swarm_api.client.compat._verdicts import add_verdict
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.ids import new_id
@@ -50,10 +50,10 @@ class Backups:
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
 
-    def list(self, volumes: Sequence[str] = (), *, budget_s: float | None = None) -> ListBackupsResponse:
+    def list(self, volumes: Sequence[str] = ()) -> ListBackupsResponse:
         """Return the backups of these volumes and folders, or of all."""
         request = ListBackupsRequest(volumes=volumes)
-        listed = self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request, budget_s)
+        listed = self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
         for status in listed.backups:
             if not status.HasField("verdict"):
                 add_verdict(status)
@@ -84,7 +84,8 @@ class Backups:
         left = dict(run_ids)
         while left:
             time.sleep(_POLL_INTERVAL_S)
-            statuses = self.list(budget_s=WAIT_BUDGET_S).backups
+            with self._connection.waiting():
+                statuses = self.list().backups
             listed = {status.series.id: status.series for status in statuses}
             awaiting_state = {status.series.id for status in statuses if status.awaits_state}
             for series_id, run_id in tuple(left.items()):

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 
-from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
+from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.compat.drain import drain_verdict
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import (
@@ -46,15 +46,18 @@ class NodeChanges:
             return drain_verdict(self._connection, name, max_wait_s if seen_reason else 0.0)
         request = WaitDrainedRequest(id=name, seen_reason=seen_reason)
         request.max_wait.FromTimedelta(timedelta(seconds=max_wait_s))
-        budget_s = WAIT_BUDGET_S if max_wait_s else None
-        return self._connection.call(lambda stub: stub.WaitDrained, request, budget_s)
+        return self._connection.call(lambda stub: stub.WaitDrained, request)
 
     def wait_drained(
         self, name: str, timeout_s: float | None = None, on_progress: Callable[[str], object] | None = None
     ) -> None:
         """Wait until a node's tasks have gone to others; raise NotConvergedError if some cannot, or time is up."""
         began, seen, wait_s = time.monotonic(), "", min(timeout_s or _MAX_WAIT_S, _MAX_WAIT_S)
-        while (answer := self.drain_verdict(name, seen, wait_s)).verdict != answer.VERDICT_DRAINED:
+        while True:
+            with self._connection.waiting():
+                answer = self.drain_verdict(name, seen, wait_s)
+            if answer.verdict == answer.VERDICT_DRAINED:
+                return
             if answer.verdict == answer.VERDICT_BLOCKED:
                 raise NotConvergedError(f"The drain leaves tasks without a node; {answer.reason}.")
             if on_progress and answer.reason != seen:

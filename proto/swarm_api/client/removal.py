@@ -7,9 +7,9 @@ from contextlib import suppress
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.compat import removal as compat
 from swarm_api.client.errors import NotConvergedError, NotFoundError, PreconditionError
-from swarm_api.client.waiting import poll_volume
 from swarm_api.control_pb2 import (
     DeleteVolumesRequest,
+    GetRequest,
     RemoveStackRequest,
     RemoveStackResponse,
     StackChange,
@@ -73,9 +73,9 @@ class Removals:
         if volume_id in self._left_to_client:
             compat.delete_volume(self._connection, volume_id)
             return
-        advanced_at = time.monotonic()
-        with suppress(NotFoundError):
-            while (volume := poll_volume(self._connection, volume_id)).HasField("removal"):
+        request, advanced_at = GetRequest(id=volume_id), time.monotonic()
+        with suppress(NotFoundError), self._connection.waiting():
+            while (volume := self._connection.call(lambda stub: stub.GetVolume, request).volume).HasField("removal"):
                 if not volume.removal.message:
                     advanced_at = time.monotonic()
                 elif timeout_s and time.monotonic() - advanced_at > timeout_s:

@@ -14,7 +14,7 @@ from swarm_api.backup_restores_pb2 import (
 from swarm_api.backup_restores_pb2_grpc import BackupRestoresStub
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.client.backups import Backups
-from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
+from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
 
 _POLL_INTERVAL_S = 0.1
@@ -75,5 +75,6 @@ class Restores:
 
     def _poll(self) -> dict[str, BackupSeries]:
         time.sleep(_POLL_INTERVAL_S)
-        listed = Backups(self._connection).list(budget_s=WAIT_BUDGET_S)
+        with self._connection.waiting():
+            listed = Backups(self._connection).list()
         return {status.series.id: status.series for status in listed.backups}

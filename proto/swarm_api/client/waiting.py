@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 
-from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
+from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NotConvergedError, NotFoundError, TasksFailedError, UpdateStoppedError
-from swarm_api.control_pb2 import GetRequest, ServiceProgress, WaitServicesRequest, WaitServicesResponse
-from swarm_api.objects_pb2 import Service, UpdateStatus, Volume
+from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
+from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_job
 
 _MAX_WAIT_S = 1.0  # of one call: after two seconds the connection takes a manager for frozen
@@ -64,16 +64,12 @@ def follow(
     request.stable_for.FromTimedelta(timedelta(seconds=stable_s))
     request.max_wait.FromSeconds(0)
     while True:
-        response = connection.call(lambda stub: stub.WaitServices, request, WAIT_BUDGET_S)
+        with connection.waiting():
+            response = connection.call(lambda stub: stub.WaitServices, request)
         yield response
         request.seen_digest, request.since_version = response.digest, request.since_version or response.version
         left_s = deadline - time.monotonic()
         request.max_wait.FromTimedelta(timedelta(seconds=left_s if 0 < left_s < _MAX_WAIT_S else _MAX_WAIT_S))
-
-
-def poll_volume(connection: ManagerConnection, name: str) -> Volume:
-    """Read a volume whose move or removal is waited for."""
-    return connection.call(lambda stub: stub.GetVolume, GetRequest(id=name), WAIT_BUDGET_S).volume
 
 
 def until_converged(
