@@ -159,7 +159,7 @@ def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") ->
 
     It takes them in the order of their ids, from `first` on and then from the lowest.
     """
-    known = (key for key in dirty if key in view.services or key in view.tasks_by_service)
+    known = (key for key in dirty if _is_service(view, key))
     services = sorted(known, key=lambda key: (key < first, key))
     now, tasks = dirty.difference(services), 0
     for number, service_id in enumerate(services):
@@ -168,6 +168,26 @@ def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") ->
         now.add(service_id)
         tasks += _tasks_to_plan(view, service_id)
     return now, set()
+
+
+def services_to_postpone(view: View, dirty: Dirty, max_tasks: int) -> set[str]:
+    """Return the services that are too much for a plan of everything or of whole nodes."""
+    if isinstance(dirty, All):
+        services = {*view.services, *view.tasks_by_service}
+    else:
+        services = {task.service_id for key in dirty for task in view.tasks_on_node(key).values()}
+        # Not for dirty services: those that are postponed become dirty, and would postpone each other for ever.
+        may_free_room = not all(_is_service(view, key) for key in dirty)
+        if may_free_room and len(view.unassigned) > max_tasks:  # the plan would try to place them all
+            services |= {task.service_id for task in view.unassigned.values()}
+        services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
+    _, later = split_dirty(view, services, max_tasks)
+    return later
+
+
+def _is_service(view: View, object_id: str) -> bool:
+    """Say whether the id is that of a service, also of a removed one that still has tasks."""
+    return object_id in view.services or object_id in view.tasks_by_service
 
 
 def _tasks_to_plan(view: View, service_id: str) -> int:
@@ -202,7 +222,7 @@ _BY_TRAIT = Lookup(SERVICE, _traits)
 def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     scope = _Scope(set(), set(), set(), retry_waiting=FREED in dirty, covers=covers)
     for object_id in dirty:
-        if object_id in view.services or object_id in view.tasks_by_service:
+        if _is_service(view, object_id):
             scope.services |= {object_id} | _dependents(view, object_id) | _stalled_behind(view, object_id)
             scope.services |= _held_partner(view, object_id)
         elif object_id in view.networks:
@@ -327,4 +347,4 @@ def _allocate_gateways(txn: PlanningTransaction, scope: _Scope, assigned: Iterab
         allocate_gateways(txn, network_id, needed[network_id])
 
 
-__all__ = ["ALL", "FREED", "Covers", "Dirty", "Plan", "Timers", "plan", "split_dirty"]
+__all__ = ["ALL", "FREED", "Covers", "Dirty", "Plan", "Timers", "plan", "services_to_postpone", "split_dirty"]

@@ -30,7 +30,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.orchestrate.budget import repeated_charges
 from swarm_manager.core.orchestrate.dirty import DIRTYING_KINDS, dirty_ids, is_arrival, scheduled
-from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, split_dirty
+from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, services_to_postpone, split_dirty
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.errors import BadRequestError, OutcomeUnknownError, RefusedError, TooOldError
@@ -158,7 +158,9 @@ class PlannerLoop:
 
     async def _plan(self, dirty: Dirty, term: int) -> None:
         aside = frozenset(self._aside)
-        left_out = aside | self._postpone_services(dirty)
+        later = services_to_postpone(self._store.snapshot, dirty, TASKS_AT_ONCE)
+        self._mark(later)
+        left_out = aside | later
         try:
             await self._attempt(dirty, lambda one: one not in left_out, term)
         except _PlanError:
@@ -168,21 +170,6 @@ class PlannerLoop:
         for object_id in sorted(aside if isinstance(dirty, All) else aside.intersection(dirty)):
             self._timers.update(Plan(planned=frozenset([object_id])))  # no plan covers one that was deleted
             await self._isolate({object_id}, [object_id], term)
-
-    def _postpone_services(self, dirty: Dirty) -> set[str]:
-        """Return the services that are too much for a plan of everything or of whole nodes, and leave them dirty."""
-        view = self._store.snapshot
-        if isinstance(dirty, All):
-            services = {*view.services, *view.tasks_by_service}
-        else:
-            services = {task.service_id for key in dirty for task in view.tasks_on_node(key).values()}
-            may_free_room = any(key not in view.services and key not in view.tasks_by_service for key in dirty)
-            if may_free_room and len(view.unassigned) > TASKS_AT_ONCE:  # the plan would try to place them all
-                services |= {task.service_id for task in view.unassigned.values()}
-            services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
-        _, later = split_dirty(view, services, TASKS_AT_ONCE)
-        self._mark(later)
-        return later
 
     async def _isolate(self, dirty: Dirty, ids: Sequence[str], term: int) -> None:
         """Plan these services and networks, in halves if that fails, and set aside each that fails alone."""
