@@ -12,8 +12,9 @@ from collections.abc import Iterator
 
 # Allocations before the youngest generation is collected, which stops all threads for about 3 ms, and how many of these
 # collections come before one of the older generations.  Objects without cycles are freed at once in any case.
+# The middle generation is small: the collection of half a million objects can outlast the election timeout.
 _NEW_OBJECTS = 10_000
-_GENERATIONS = (50, 10)
+_GENERATIONS = (10, 50)
 
 
 def tune_gc() -> None:
