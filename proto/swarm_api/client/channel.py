@@ -187,11 +187,14 @@ class ManagerConnection:
 
     @contextlib.contextmanager
     def waiting(self) -> Iterator[None]:
-        """Give the budget of a wait to the calls that name none."""
+        """Give the budget of a wait to the calls that name none. Their NoManagerError says that the work goes on."""
         before_s = self._least_budget_s
         self._least_budget_s = WAIT_BUDGET_S
         try:
             yield
+        except NoManagerError as error:
+            error.args = (f"{error} Only the wait has ended: the work is not cancelled.",)
+            raise
         finally:
             self._least_budget_s = before_s
 

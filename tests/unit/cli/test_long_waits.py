@@ -44,3 +44,15 @@ def test_a_wait_outlasts_a_failover_that_ends_other_calls(cluster, name):
         cluster.fails_next = [no_leader] * 100
         with pytest.raises(NoManagerError):
             hasty.nodes.list()
+
+
+@pytest.mark.parametrize("name", WAITS)
+def test_a_wait_that_gives_up_says_that_the_work_is_not_cancelled(cluster, name, monkeypatch):
+    monkeypatch.setattr("swarm_api.client.channel.WAIT_BUDGET_S", 0.001)
+    with Client.connect(budget_s=0.001) as hasty:
+        hasty.connection.first_budget_s = 30
+        hasty.connection.cluster_version()
+        session = Session(_client=hasty)
+        cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "no leader is known")] * 100
+        with click.Context(click.Command("wait"), obj=session), pytest.raises(NoManagerError, match="not cancelled"):
+            WAITS[name](session)
