@@ -176,7 +176,7 @@ def services_to_postpone(view: View, dirty: Dirty, max_tasks: int) -> set[str]:
         services = {*view.services, *view.tasks_by_service}
     else:
         services = {task.service_id for key in dirty for task in view.tasks_on_node(key).values()}
-        # Not for dirty services: those that are postponed become dirty, and would postpone each other for ever.
+        # Not for dirty services: those that are postponed become dirty, and would postpone each other forever.
         may_free_room = not all(_is_service(view, key) for key in dirty)
         if may_free_room and len(view.unassigned) > max_tasks:  # the plan would try to place them all
             services |= {task.service_id for task in view.unassigned.values()}
