@@ -25,6 +25,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
+from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
 from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
@@ -140,7 +141,9 @@ def plan(
     for service_id in sorted(active):
         orchestrate(txn, service_id)
     rebalance(txn, active)
-    assigned = _place(txn, _waiting(txn, scope))
+    waiting = _waiting(txn, scope)
+    assigned = _place(txn, waiting)
+    assigned += _place(txn, take_idle_addresses(txn, waiting))
     for service in _recreating(txn, scope.services):
         assigned += recreate_lost_replicas(txn, service, _place)
     give_up_replaced(txn, assigned)

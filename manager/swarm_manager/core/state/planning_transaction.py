@@ -61,6 +61,11 @@ class PlanningTransaction(Transaction):
         self._written[kind][obj.id] = None
         super().put(kind, obj)
 
+    def put_last(self, kind: int, obj: Stored) -> None:
+        """Store the object, and order its change after those of its kind that are written already."""
+        self._written[kind].pop(obj.id, None)
+        self.put(kind, obj)
+
     def delete(self, kind: int, object_id: str) -> None:
         self._written[kind][object_id] = None
         super().delete(kind, object_id)
