@@ -7,6 +7,7 @@ still wait would get the address of each neighbour that ends.
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, NetworkAttachment, Task, TaskStatus
+from swarm_api.states import is_standalone
 
 from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_task
 from swarm_manager.core.allocate.fixed_addresses import fixed_address_of
@@ -36,7 +37,7 @@ def _idle_holders(view: View) -> dict[str, list[str]]:
     holders: dict[str, list[str]] = {}
     for task_id in sorted(view.unassigned):
         task = view.unassigned[task_id]
-        is_kept = task.spec.HasField("standalone") or _is_successor(view, task)
+        is_kept = is_standalone(task) or _is_successor(view, task)
         if is_kept or task.status.waiting_for != TaskStatus.WAITING_FOR_NODE:
             continue
         for attachment in task.networks:
@@ -53,7 +54,10 @@ def _takes_any_address(view: View, task: Task, attachment: NetworkAttachment) ->
 def _serve(txn: PlanningTransaction, task: Task, holders: dict[str, list[str]]) -> Task | None:
     """Return the task with all its addresses. If one cannot be had, nothing is taken."""
     new = copy_of(task)
-    lacking = [one for one in new.networks if not one.address and allocate_attachment(txn, task, one, set())]
+    for attachment in new.networks:
+        if not attachment.address:
+            allocate_attachment(txn, task, attachment, set())
+    lacking = [one for one in new.networks if not one.address]
     if not all(holders.get(one.network_id) and _takes_any_address(txn, task, one) for one in lacking):
         return None
     holder_ids = [holders[attachment.network_id].pop() for attachment in lacking]
