@@ -22,23 +22,14 @@ from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
 from swarm_api.naming import OWN_PART
 from swarm_api.objects_pb2 import Network, Task
 
+from swarm_manager.core.state.trail import differing_keys
+
 Pieces = Mapping[str, bytes]  # serialized pieces of a SessionMessage, by the key of the assignment
 
 
 def piece_of(item: Assignment) -> bytes:
     """The piece of a message that sets an assignment; equal assignments give equal bytes."""
     return SessionMessage(set=[item]).SerializeToString(deterministic=True)
-
-
-def changed_keys(old: Mapping[str, object], new: Mapping[str, object]) -> set[str]:
-    """Return the keys that only one has, or whose values are not the same object.
-
-    This is for maps without a trail. Passing over an object costs far less than making its assignment.
-    """
-    if old is new:
-        return set()
-    changed = {key for key, value in new.items() if key not in old or old[key] is not value}
-    return changed | {key for key in old if key not in new}
 
 
 @dataclass(frozen=True, eq=False)
@@ -154,7 +145,7 @@ class Differences:
         """The serialized fields `set` and `removed` of a SessionMessage that turn `old` into `new`; empty if equal."""
         own = _compared(old.own, new.own)
         pieces = [*own.set.values(), *own.removed.values()]
-        for name in sorted(changed_keys(old.shared, new.shared)):
+        for name in sorted(differing_keys(old.shared, new.shared)):
             difference = self._between_shared(old.shared.get(name, NO_PART), new.shared.get(name, NO_PART))
             pieces += [piece for key, piece in difference.set.items() if key not in new.excluded]
             pieces += [piece for key, piece in difference.removed.items() if key not in old.excluded]

@@ -29,7 +29,6 @@ from swarm_manager.core.dispatch.assignment_set import (
     Memberships,
     NodeAssignments,
     Part,
-    changed_keys,
     piece_of,
 )
 from swarm_manager.core.dispatch.floating import floating_assignments
@@ -54,6 +53,7 @@ from swarm_manager.core.state.objects import (
     stack_of,
 )
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.trail import differing_keys
 
 __all__ = ["Assignments", "aliases_of", "as_sent", "assignments_for", "is_kept", "is_serving", "needs_of", "stack_of"]
 
@@ -125,7 +125,7 @@ def _still_valid(parts: Mapping[str, Part], old: View, new: View) -> dict[str, P
     """Return the parts of the networks that nothing between the two snapshots concerns."""
     if old.nodes is not new.nodes or old.cluster is not new.cluster:
         return {}
-    stale = changed_ids(old, new, "networks") | changed_keys(old.tasks_by_network, new.tasks_by_network)
+    stale = changed_ids(old, new, "networks") | differing_keys(old.tasks_by_network, new.tasks_by_network)
     ingress = new.ingress_network()
     for service_id in changed_ids(old, new, "services"):
         for service in filter(None, (old.services.get(service_id), new.services.get(service_id))):
@@ -150,7 +150,7 @@ def _memberships(view: View, node_id: str, network_ids: frozenset[str], before: 
     if not are_same(before.settings, settings):
         before = Memberships()
     networks = {key: view.networks[key] for key in network_ids if key in view.networks}
-    changed = changed_keys(before.networks, networks)
+    changed = differing_keys(before.networks, networks)
     items: dict[str, Assignment | None] = {}
     gateway_keys = {network_id: key for network_id, key in before.gateway_keys.items() if network_id not in changed}
     for network_id in changed:

@@ -33,7 +33,6 @@ from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.dispatch.assignment_set import (
     NO_PART,
     Part,
-    changed_keys,
 )
 from swarm_manager.core.releases import serving_port
 from swarm_manager.core.state.objects import (
@@ -45,6 +44,7 @@ from swarm_manager.core.state.objects import (
     stack_of,
 )
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.trail import differing_keys
 
 _SHORT_ID = re.compile("[0-9a-f]{12}")
 
@@ -71,7 +71,7 @@ def network_part(view: View, network: Network, before: NetworkPart | None) -> Ne
     if before is None or before.network is not network or before.settings != settings:
         before = NetworkPart(network, settings)
     services = _services_of(view, network)
-    changed = changed_keys(before.services, services) | before.removed_services
+    changed = differing_keys(before.services, services) | before.removed_services
     return NetworkPart(
         network,
         settings,
@@ -96,8 +96,8 @@ def _changes(view: View, before: NetworkPart, changed_services: set[str]) -> _It
     """Yield the assignments that may differ from those `before`."""
     network = before.network
     tasks = view.tasks_in_network(network.id)
-    changed_nodes = changed_keys(before.nodes, view.nodes)
-    changed_tasks = changed_keys(before.tasks, tasks)
+    changed_nodes = differing_keys(before.nodes, view.nodes)
+    changed_tasks = differing_keys(before.tasks, tasks)
     if before.tasks:  # else all have changed
         changed_tasks |= {key for node_id in changed_nodes for key in view.tasks_on_node(node_id) if key in tasks}
     for node_id in filter(network.gateways.__contains__, changed_nodes):

@@ -32,7 +32,6 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.dispatch.assignment_set import (
     TaskPart,
-    changed_keys,
 )
 from swarm_manager.core.state.objects import (
     copy_of,
@@ -40,6 +39,7 @@ from swarm_manager.core.state.objects import (
     is_live,
 )
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.trail import differing_keys
 
 
 def task_part(view: View, node_id: str, before: TaskPart, data_version: object) -> TaskPart:
@@ -50,7 +50,7 @@ def task_part(view: View, node_id: str, before: TaskPart, data_version: object) 
     tasks, hostname = view.tasks_on_node(node_id), machine_hostname(view.nodes[node_id])
     if before.hostname != hostname:
         before = TaskPart()
-    changed = changed_keys(before.tasks, tasks)
+    changed = differing_keys(before.tasks, tasks)
     if not changed and before.data_version is data_version:
         return before
     old, new = _active(before.tasks, changed), _active(tasks, changed)

@@ -49,5 +49,7 @@ def differing_keys(old: Mapping[str, object], new: Mapping[str, object], among: 
     """Return the keys whose values are not the very same in both maps."""
     if old is new:
         return set()
-    candidates = {*old, *new} if among is None else among
-    return {key for key in candidates if old.get(key) is not new.get(key)}
+    if among is not None:
+        return {key for key in among if old.get(key) is not new.get(key)}
+    changed = {key for key, value in new.items() if key not in old or old[key] is not value}
+    return changed | {key for key in old if key not in new}
