@@ -19,7 +19,7 @@ from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.3.0", "7406052a1f937be6be0e6a1a7b12efd9ee8bf94d"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.4.0", "c41fc5061491aeab5f2d240f41b76fd3cea43400"
 _SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli", "distribution")
 _GIT = ("git", "-C", str(CHECKOUT))
 

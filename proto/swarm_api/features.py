@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {
+NEW_FEATURES: dict[str, str] = {}
+
+_FEATURES_OF_0_4 = {
     "UpdateBackupTargetRequest.check": "Checking a backup target",
     "UpdateBackupTargetRequest.repair": "Checking a backup target",
     "DeleteVolumesRequest.prune": "Pruning through Docker's API",
@@ -151,7 +153,7 @@ _FEATURES_OF_0_3 = {
     "WaitDrainedRequest": "Waiting on the manager",
     "WaitServicesRequest": "Waiting on the manager",
 }
-_FEATURES = {RELEASE: NEW_FEATURES, Release(0, 3): _FEATURES_OF_0_3}
+_FEATURES = {RELEASE: NEW_FEATURES, Release(0, 4): _FEATURES_OF_0_4, Release(0, 3): _FEATURES_OF_0_3}
 
 
 def new_feature(request: Message, cluster: Release = PREVIOUS_RELEASE) -> str:

@@ -24,23 +24,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {
-    "DeleteVolumesRequest.defer",  # an old manager refuses while a node is down
-    "Standalone.image_labels",  # an old manager finds containers by their own labels only
-    "CreateNetworkRequest.needs_subnet",  # with an old manager, the network waits for it
-    "CreateServiceRequest.registry_login",  # the reply says whether it was stored
-    "UpdateServiceRequest.registry_login",
-    "Standalone.shown_name",  # only the manager sets it
-    "Standalone.has_image_volumes",  # an old manager spreads all containers
-    "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
-    "RemoveRequest.prune",  # an old manager keeps the networks that it always kept
-    "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
-    "RestoreBackupsRequest.confirmed_plan",  # an old manager names no plan to confirm
-    "RestoreBackupsRequest.live",  # an old manager knows no other way
-    "ExecStart.event_id",  # an old worker reports no commands
-    "LogSelection.history",  # an old manager names the logs of the tasks that it knows
-    "NetworkSpec.written",  # only read back
-}
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:
