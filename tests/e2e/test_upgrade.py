@@ -6,8 +6,9 @@ from subprocess import CompletedProcess
 import pytest
 from swarm_api.client import PreconditionError
 from swarm_api.control_pb2 import PreviewServiceChangeRequest
+from swarm_api.features import NEW_FEATURES
 from swarm_api.releases import VERSION
-from swarm_api.types_pb2 import UpdateConfig
+from swarm_api.specs_pb2 import ServiceSpec
 
 from testbed import releases
 from testbed.host import Host
@@ -29,9 +30,9 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: One of `NEW_FEATURES`, and a setting that was new in the previous release.
+#: A request that counts as one of `NEW_FEATURES`, and a setting that was new in the previous release.
 NEW_REQUEST = PreviewServiceChangeRequest(id="kept_db", replicas=2)
-PREVIOUS_SETTING = UpdateConfig(order=UpdateConfig.ORDER_START_FIRST, allow_overlap=True)
+PREVIOUS_SETTING = ServiceSpec(max_unavailable=2)
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
 
@@ -45,7 +46,10 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    cluster.client.connection.call(lambda stub: stub.PreviewServiceChange, NEW_REQUEST)
+    """This release has no new request yet, so the client is told that this is one."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(NEW_FEATURES, NEW_REQUEST.DESCRIPTOR.name, "A new request")
+        cluster.client.connection.call(lambda stub: stub.PreviewServiceChange, NEW_REQUEST)
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +103,7 @@ def test_a_service_update_continues_through_the_upgrade(cluster: Upgrading, new:
 
 @pytest.mark.usefixtures("swarm")
 def test_only_new_features_wait_for_finalize(cluster: Upgrading) -> None:
-    cluster.client.services.edit("web", lambda spec: spec.update.MergeFrom(PREVIOUS_SETTING))
+    cluster.client.services.edit("web", lambda spec: spec.MergeFrom(PREVIOUS_SETTING))
     with pytest.raises(PreconditionError, match="needs cluster version"):
         send_new_request(cluster)
 
@@ -131,7 +135,7 @@ def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgradi
     compose(cluster, cluster.old_cli, "late", *EVERYDAY)
     send_new_request(cluster)
     cluster.old_cli("service", "update", "-d", "--label-add", "a=b", "web").check_returncode()
-    assert cluster.client.services.get("web").spec.update.allow_overlap, "an old client keeps what a new one has set"
+    assert cluster.client.services.get("web").spec.max_unavailable == 2, "an old client keeps what a new one has set"
 
 
 def test_root_on_a_manager_names_another_one(swarm: Swarm) -> None:
