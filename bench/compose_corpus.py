@@ -36,7 +36,7 @@ from bench.arena import hosts_up, parser
 from bench.corpus_routes import print_routes
 from bench.figures import Figure, Limit, Report
 from bench.raftswarm import Raftswarm
-from testbed.engine_versions import fetch_compose
+from testbed import clients
 from testbed.layout import CHECKOUT
 from testbed.swarm import Swarm
 
@@ -87,7 +87,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.routes:
         print_routes(paths, _services)
         return 0
-    compose = options.compose or fetch_compose()
+    compose = options.compose or clients.compose(2)
     resolved = {path: _resolved(compose, path) for path in paths}
     if not any(resolved.values()):
         arguments.error(f"docker compose accepts no file below {options.corpus}")

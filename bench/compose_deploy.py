@@ -23,8 +23,7 @@ from bench.docker_swarm import DockerSwarm
 from bench.figures import Figure, Limit, Report
 from bench.raftswarm import Raftswarm
 from bench.side import BenchError
-from testbed import images
-from testbed.engine_versions import fetch_compose
+from testbed import clients, images
 from testbed.host import Host
 from testbed.images.catalogue import EXAMPLE_IMAGES
 from testbed.layout import CHECKOUT
@@ -72,7 +71,7 @@ def _plan(host: Host, file: Path) -> Figure:
         for number in range(SERVICES)
     }
     file.write_text(yaml.safe_dump({"name": "large", "services": services, "volumes": dict.fromkeys(services)}))
-    compose = fetch_compose()
+    compose = clients.compose(2)
 
     def timed(*argv: str | Path) -> float:
         start = time.monotonic()

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.apt import Apt
-from testbed.engine_versions import fetch_compose, fetch_plugin
 from testbed.errors import RequirementMissing
 from testbed.host import Host
 from testbed.images.catalogue import cache_folder, locked
@@ -70,7 +69,7 @@ class Docker:
 
 
 def buildx() -> Path:
-    return fetch_plugin("docker-buildx")
+    return _plugin("docker-buildx", "0.29.1")
 
 
 def newest_docker() -> Path:
@@ -90,7 +89,7 @@ def compose(major: int) -> Path:
     if major == 1:
         return _cached("docker-compose-1", _unpack_compose_1) / "docker-compose"
     if major == 2:
-        return fetch_compose()
+        return _plugin("docker-compose", "2.40.1")
     return _from_conda_forge("docker-compose", "5.5.1", "docker-compose")
 
 
@@ -142,6 +141,21 @@ def _unpack_docker_py(folder: Path) -> None:
     run([*_PIP, "download", "--dest", folder, *source], timeout_s=_TIMEOUT_S)
     run(["tar", "-xf", folder / f"docker-{_DOCKER_PY}.tar.gz", "-C", folder, "--strip-components=1"])
     run([*_PIP, "install", "--target", folder / "packages", *_DOCKER_PY_NEEDS], timeout_s=_TIMEOUT_S)
+
+
+def _plugin(name: str, version: str) -> Path:
+    """Return this version of a plugin of the docker CLI or, without micromamba, the older one of Debian 13."""
+    if shutil.which("micromamba"):
+        return _from_conda_forge(name, version, name)
+
+    def unpack(folder: Path) -> None:
+        with tempfile.TemporaryDirectory(dir=folder) as archives:
+            apt = Apt(Path(archives), "trixie")
+            (package,) = apt.offered([name])
+            apt.download([package])
+            run(["dpkg-deb", "-x", Path(archives, package.file), folder])
+
+    return next(_cached(f"{name}-trixie", unpack).glob(f"usr/*/docker/cli-plugins/{name}"))
 
 
 def _from_conda_forge(package: str, version: str, program: str) -> Path:

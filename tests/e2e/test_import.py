@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from testbed import clients
 from testbed.cluster import Testbed
-from testbed.engine_versions import fetch_compose
 from testbed.host import Host
 from testbed.images.catalogue import POSTGRES_IMAGE
 from testbed.process import wait_until
@@ -162,7 +162,7 @@ def test_a_compose_host_moves_with_its_data(testbed: Testbed, tmp_path: Path) ->
     (host,) = hosts = testbed.renew(1, IMAGES)
     (tmp_path / "compose.yaml").write_text(PROJECT)
     (tmp_path / "motd").write_text("hello")
-    sh(host, f"TOKEN=made-up {fetch_compose()} -f {tmp_path}/compose.yaml up -d")
+    sh(host, f"TOKEN=made-up {clients.compose(2)} -f {tmp_path}/compose.yaml up -d")
     sh(
         host,
         "docker run -d --init --name plain -v notes:/notes busybox:local sleep 9999; docker exec plain touch /notes/a",
