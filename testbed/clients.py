@@ -84,6 +84,10 @@ def garage() -> Path:
     return _from_conda_forge("garage", "2.2.0", "garage")
 
 
+def actionlint() -> Path:
+    return _from_conda_forge("actionlint", "1.7.12", "actionlint")
+
+
 def compose(major: int) -> Path:
     """Return the program of compose 1, 2 or 5."""
     if major == 1:
