@@ -19,6 +19,12 @@ ESSENTIAL = (
     Check.SUBJECT_FIREWALL,
 )
 
+#: What `doctor`, `cluster up` and `cluster add` say about Docker's snap.
+SNAP_FINDING = (
+    "Docker is installed as a snap, which cannot mount secrets from /run/raftswarm: save its volumes, remove the snap, "
+    "and install docker.io or docker-ce."
+)
+
 
 def check_list(node: str, checks: Iterable[Check]) -> CheckList:
     """The checks of the node with this name, by subject. A subject that has a problem is not also ok."""

@@ -57,6 +57,8 @@ def test_a_slow_answer_is_not_a_wrong_clock(theirs_s: int, result: int) -> None:
         ({}, OK),
         ({"ServerVersion": "19.03.1"}, WARNING),
         ({"FirewallBackend": {"Driver": "nftables"}}, WARNING),
+        ({"DockerRootDir": "/var/lib/docker"}, OK),
+        ({"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}, WARNING),
         ({"SecurityOptions": ["name=rootless"]}, FAILURE),
     ],
 )
@@ -199,7 +201,7 @@ def test_a_container_whose_log_never_rotates_is_named(tmp_path: Path, options: d
     [
         ("etc/os-release", "ID=debian", "apt-get install -y --reinstall linux-image-6.1"),
         ("etc/os-release", "ID=ubuntu", "apt-get install -y linux-modules-extra-6.1"),
-        ("bin/dnf", "", "dnf install -y kernel-modules-6.1"),
+        ("bin/dnf", "", "dnf install -y kernel-modules-6.1 kernel-modules-extra-6.1"),
     ],
 )
 def test_a_missing_module_fails_and_names_its_package(kernel: Path, file: str, text: str, remedy: str) -> None:

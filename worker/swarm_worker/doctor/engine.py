@@ -4,6 +4,8 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
+from swarm_api.checks import SNAP_FINDING
+
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.tasks.runtime import EngineError
 
@@ -45,6 +47,9 @@ def engine_findings(info: dict[str, Any]) -> Findings:
         yield failure(
             f"Docker {version} is rootless, so it cannot join overlay networks.", "systemctl enable --now docker"
         )
+    is_snap = (info.get("DockerRootDir") or "").startswith("/var/snap/")
+    if is_snap:
+        yield warning(SNAP_FINDING)
     if version.partition(".")[0] not in map(str, _TESTED):
         yield warning(f"Docker {version} was not tested with Raftswarm: use a version from 20.10 to {_TESTED[-1]}.")
     if (info.get("FirewallBackend") or {}).get("Driver", "").startswith("nftables"):
@@ -52,7 +57,8 @@ def engine_findings(info: dict[str, Any]) -> Findings:
             "Docker's nftables backend was not tested with Raftswarm's IPv6 networks or under faults.",
             _configure("firewall-backend", '"iptables"', "restart"),
         )
-    if not info.get("LiveRestoreEnabled") and not _is_in_swarm(info):  # swarm mode refuses it
+    # Swarm mode refuses live-restore, and the snap does not read the remedy's file.
+    if not (info.get("LiveRestoreEnabled") or _is_in_swarm(info) or is_snap):
         yield warning(
             f"Docker {version} runs without live-restore, so its restart stops all containers.",
             _configure("live-restore", "True", "reload"),

@@ -87,7 +87,7 @@ def modules(_: Machine) -> Findings:
 def _install_modules(release: str) -> str:
     """Ubuntu and Red Hat keep some modules in packages of their own; Debian has all in the kernel's."""
     if machine_has("dnf"):
-        return install(f"kernel-modules-{release}")
+        return install(f"kernel-modules-{release}", f"kernel-modules-extra-{release}")
     system = on_machine("/etc/os-release")
     if system.exists() and "ubuntu" in system.read_text():
         return install(f"linux-modules-extra-{release}")
