@@ -1,7 +1,8 @@
 """`init`, `join`, `leave`: making this machine a node, and back."""
 
 import contextlib
-from typing import Any
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
 
 import click
 from swarm_api import defaults
@@ -26,6 +27,7 @@ from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session, current
 
+_Command = TypeVar("_Command", bound=Callable[..., Any])
 _INIT_S = 120.0
 _JOIN_S = 60.0
 _LEAVE_S = 120.0
@@ -47,14 +49,6 @@ listen_option = click.option(
     default="",
     help="Address the manager listens on. Default: all interfaces, at the advertised port.",
 )
-ignore_option = click.option(
-    "--ignore-check",
-    "ignored",
-    multiple=True,
-    type=click.Choice([label(Check.Subject, subject) for subject in ESSENTIAL]),
-    metavar="CHECK",
-    help="Ignore a failure of this 'swarm-cli doctor' check; repeatable.",
-)
 data_path_option = click.option(
     "--data-path-address",
     "--data-path-addr",
@@ -62,6 +56,21 @@ data_path_option = click.option(
     default="",
     help="Address or interface for overlay network traffic. Default: the advertised address.",
 )
+
+
+def ignore_check_option(subjects: Iterable[int]) -> Callable[[_Command], _Command]:
+    """Return `--ignore-check` for a command that runs these checks."""
+    return click.option(
+        "--ignore-check",
+        "ignored",
+        multiple=True,
+        type=click.Choice([label(Check.Subject, subject) for subject in subjects]),
+        metavar="CHECK",
+        help="Ignore a failure of this 'swarm-cli doctor' check; repeatable.",
+    )
+
+
+ignore_option = ignore_check_option(ESSENTIAL)
 
 
 @click.command()
@@ -160,6 +169,8 @@ def init(
     request.web.enabled = True
     apply_web(request.web, web_flags)
     made = daemon.call(lambda stub: stub.Init, request, _INIT_S)
+    for warning in made.warnings:
+        warn(warning)
     if session.format != "table":
         print_document(made, session.format)
         return
@@ -222,6 +233,8 @@ def join(
         ignored_checks=[from_label(Check.Subject, name) for name in ignored],
     )
     joined: JoinResponse = daemon.call(lambda stub: stub.Join, request, _JOIN_S)
+    for warning in joined.warnings:
+        warn(warning)
     if session.format != "table":
         print_document(joined, session.format)
         return

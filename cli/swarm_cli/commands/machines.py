@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
-from swarm_api.addresses import complete_address, is_ip, split_address
+from swarm_api.checks import ESSENTIAL, SNAP_FINDING
 from swarm_api.client.access import CONTEXT_VARIABLE, current_context
 from swarm_api.defaults import SUBNET_PREFIX_LENGTH
 from swarm_api.naming import node_name
@@ -16,14 +16,15 @@ from swarm_api.spec.validation_network import cluster_network_problems
 from swarm_api.specs_pb2 import ClusterSpec
 
 from swarm_cli.actions.node_changes import check_budgets, set_drain, show_moves, warn_of
-from swarm_cli.commands.cluster import ignore_option
-from swarm_cli.errors import CliError, InputError, MachinesError
+from swarm_cli.commands.cluster import ignore_check_option
+from swarm_cli.errors import EXIT_NOT_CONVERGED, CliError, InputError, MachinesError
 from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.flags.common import DEFAULT_TIMEOUT_S
 from swarm_cli.flags.param_type import SECONDS, Number, ParamType
 from swarm_cli.local import contexts
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.password import read_password
+from swarm_cli.remote.addresses import GivenAddress, addresses_by_machine, parse_address
 from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine, Machines
@@ -31,6 +32,7 @@ from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.own_context import context_commands, write_context
 from swarm_cli.remote.packages import Package, find_packages
 from swarm_cli.remote.plan import Plan
+from swarm_cli.remote.probes import PROBES, measure
 from swarm_cli.remote.reboot import RollingReboot
 from swarm_cli.remote.reboot_turn import RebootSettings
 from swarm_cli.remote.shrink import plan_down, plan_removal
@@ -46,8 +48,14 @@ _MACHINE = ParamType("machine", parse_destination)
 _DEFAULT_NAME = "default"
 _BALANCER_WAIT_S = 15
 _PLAIN_REBOOTS = "# Unlike 'cluster reboot', this script moves no tasks or traffic away, and waits for no service."
+_READY = "The cluster is ready"
+_DOUBTFUL = "The cluster is set up with the warnings above"
+_NOT_READY = (
+    "The machines are nodes, but traffic between them is lost; repair the network and run the same command again, or "
+    "accept that with --ignore-check reachable or --ignore-check mtu."
+)
 _NEXT = """
-The cluster is ready, and {name!r} is the current context. Next:
+{state}, and {name!r} is the current context. Next:
 
     swarm-cli up                       # in a folder with a compose file
     swarm-cli doctor                   # checks the machines and the network between them
@@ -70,14 +78,16 @@ _timeout_option = click.option(
     show_default=True,
     help="Time to wait for each node before exiting with code 4; 0 for no limit.",
 )
-
-
-def _parse_ip(text: str) -> str:
-    """Not a name: the other machines are given the same text."""
-    address = complete_address(text)
-    if not is_ip(split_address(address)[0]):
-        raise ValueError(f"must be an IP address, not {text!r}")
-    return address
+_address_option = click.option(
+    "--advertise-address",
+    "--advertise-addr",
+    "addresses",
+    multiple=True,
+    type=ParamType("address", parse_address),
+    metavar="[HOST=]IP[:PORT]",
+    help="Address that HOST, or the first machine, advertises to other nodes, such as its public one behind one-to-one "
+    "NAT; repeatable. Default: an address of its own.",
+)
 
 
 def _check_pools(ctx: click.Context, param: click.Parameter, pools: tuple[str, ...]) -> tuple[str, ...]:
@@ -110,7 +120,7 @@ def _ssh_options(command: _Command) -> _Command:
 
 def _install_options(command: _Command) -> _Command:
     """The options for `_settings`."""
-    command = ignore_option(_timeout_option(command))
+    command = ignore_check_option((*ESSENTIAL, *PROBES))(_timeout_option(command))
     return click.option(
         "--engine",
         type=click.Choice(["install", "present"]),
@@ -128,13 +138,7 @@ def _install_options(command: _Command) -> _Command:
     help="Number of managers; must be odd. Default: 3, or 1 with fewer machines.",
 )
 @click.option("--name", metavar="NAME", help=f"Name of the cluster and of its context. Default: {_DEFAULT_NAME}.")
-@click.option(
-    "--advertise-address",
-    "--advertise-addr",
-    type=ParamType("address", _parse_ip),
-    metavar="IP[:PORT]",
-    help="Address that the first machine advertises to other nodes. Default: the address that ssh connects to.",
-)
+@_address_option
 @click.option(
     "--address-pool",
     "--default-addr-pool",
@@ -150,6 +154,7 @@ def up(
     names: tuple[str, ...],
     managers: int | None,
     name: str | None,
+    addresses: tuple[GivenAddress, ...],
     connections: Machines,
     only_print: bool,
     **given: Any,
@@ -157,14 +162,17 @@ def up(
     """Create a cluster on remote machines, over ssh.
 
     Installs Docker and Raftswarm where they are missing, creates the cluster on the first machine, joins the others,
-    and makes it the current context. The first machines become managers. Completed steps are skipped: run it again
-    after a failure, or with more machines.
+    makes it the current context, and probes the network between the machines. The first machines become managers.
+    Completed steps are skipped: run it again after a failure, or with more machines.
     """
     if managers is not None and managers % 2 == 0:
         raise click.UsageError(f"{managers} managers tolerate no more failures than {managers - 1}: use an odd number")
     inventory = Inventory.load(name or _named_context() or Inventory.name_for(names) or _DEFAULT_NAME)
-    settings = _settings(inventory, **given)
+    first_address = dict(addresses).get("")
+    named = addresses_by_machine([address for address in addresses if address.machine], names)
+    settings = _settings(inventory, advertise_address=first_address, addresses=named, **given)
     machines = connections.reach_all(names)
+    _warn_of_snaps(machines)
     choose_cluster(inventory, machines)
     growth = Growth(connections, inventory, machines, settings)
     plan = growth.plan(choose_managers(machines, growth.manager_ids, managers))
@@ -173,9 +181,10 @@ def up(
         if not inventory.context.exists():
             echo(f"\n# This machine: create the context\n{context_commands(inventory.name, growth.manager)}")
         return
-    _grow(plan, inventory, machines, growth.manager)
+    _grow(plan, inventory, machines, growth)
     contexts.choose(inventory.context)
-    echo(_NEXT.format(name=inventory.name))
+    state = _measured_state(growth.manager, machines, settings.ignored_checks)
+    echo(_NEXT.format(state=state, name=inventory.name))
 
 
 @click.command()
@@ -183,18 +192,28 @@ def up(
 @click.option(
     "--role", type=click.Choice(["worker", "manager"]), default="worker", show_default=True, help="Role of new nodes."
 )
+@_address_option
 @_install_options
 @_ssh_options
-def add(names: tuple[str, ...], role: str, connections: Machines, only_print: bool, **given: Any) -> None:
+def add(
+    names: tuple[str, ...],
+    role: str,
+    addresses: tuple[GivenAddress, ...],
+    connections: Machines,
+    only_print: bool,
+    **given: Any,
+) -> None:
     """Add machines to the cluster, over ssh.
 
-    Installs Docker and Raftswarm where they are missing, joins the machines, and waits until they are ready.
+    Installs Docker and Raftswarm where they are missing, joins the machines, waits until they are ready, and probes
+    the network between the nodes.
     """
     inventory = _inventory()
     if not inventory.cluster_id:
         raise CliError(f"The cluster {inventory.name!r} is not complete; run 'swarm-cli cluster up' again first.")
-    settings = _settings(inventory, **given)
+    settings = _settings(inventory, addresses=addresses_by_machine(addresses, names), **given)
     machines = connections.reach_all(names)
+    _warn_of_snaps(machines)
     growth = Growth(connections, inventory, machines, settings)
     managers = [one for one in machines if role == "manager" and one.facts.node_id not in growth.manager_ids]
     plan = growth.plan(managers)
@@ -202,8 +221,10 @@ def add(names: tuple[str, ...], role: str, connections: Machines, only_print: bo
         warn(warning)
     if only_print:
         plan.print()
-    else:
-        _grow(plan, inventory, machines, growth.manager)
+        return
+    _grow(plan, inventory, machines, growth)
+    state = _measured_state(growth.manager, machines, settings.ignored_checks)
+    echo(f"\n{state}.", err=True)  # standard output has only the table
 
 
 @click.command()
@@ -425,14 +446,37 @@ def _settings(
     )
 
 
-def _grow(plan: Plan, inventory: Inventory, machines: Sequence[Machine], manager: RemoteManager) -> None:
+def _warn_of_snaps(machines: Sequence[Machine]) -> None:
+    for machine in machines:
+        if machine.facts.has_engine_snap:
+            warn(f"{machine.name}: {SNAP_FINDING}")
+
+
+def _grow(plan: Plan, inventory: Inventory, machines: Sequence[Machine], growth: Growth) -> None:
     inventory.record(machines)  # first, so that a run after any failure takes the cluster for its own
     try:
         plan.run()
+    except MachinesError as error:
+        if error.exit_code == EXIT_NOT_CONVERGED:  # a manager whose port for Raft is closed never votes
+            for warning in measure(growth.manager, (), ()).warnings:
+                warn(warning)
+        raise
     finally:
         inventory.record(machines)
-    write_context(inventory, manager)
-    _show_nodes(manager)
+        for warning in growth.warnings:
+            warn(warning)
+    write_context(inventory, growth.manager)
+    _show_nodes(growth.manager)
+
+
+def _measured_state(manager: RemoteManager, machines: Sequence[Machine], ignored: Sequence[str]) -> str:
+    """Probe the network, and return the words for the cluster's state. Raises MachinesError if traffic is lost."""
+    echo("\nChecking the machines and the network between them.", err=True)
+    verdict = measure(manager, machines, ignored)
+    for warning in verdict.warnings:
+        warn(warning)
+    MachinesError.check(verdict.errors, _NOT_READY)
+    return _DOUBTFUL if verdict.warnings else _READY
 
 
 def _show_nodes(manager: RemoteManager) -> None:

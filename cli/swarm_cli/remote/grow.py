@@ -1,26 +1,37 @@
 """`cluster up` and `cluster add`: the plan that makes machines nodes."""
 
+import re
 import shlex
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 
+from swarm_api.addresses import split_address
 from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
 from swarm_api.client.readiness import what_is_missing
+from swarm_api.doctor_pb2 import Check
 from swarm_api.node_file import NODE_FILE_NAME
 from swarm_api.releases import Release
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
+from swarm_cli.remote.addresses import address_flags, is_foreign
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import CREATOR_FILE, Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.packages import Package, provision
 from swarm_cli.remote.plan import Plan, Say, Step
+from swarm_cli.remote.probes import PROBES, described, failures_before_join
+from swarm_cli.remote.ssh import host_of
+from swarm_cli.render.output import one_line
 
 _USUAL_MANAGERS = 3
 _TOKEN_VALID_S = 600
+_NAT_ADVICE = (
+    "If NAT hides the manager's address from this machine, the cluster must be created with "
+    "--advertise-address HOST=PUBLIC_IP for each machine."
+)
 _IS_NODE = f"[ -e {CREATOR_FILE.with_name(NODE_FILE_NAME)} ]"
 
 
@@ -34,6 +45,7 @@ class Settings:
     ignored_checks: Sequence[str] = ()
     advertise_address: str | None = None  #: of the machine that creates the cluster
     address_pools: Sequence[str] = ()  #: of a new cluster
+    addresses: Mapping[str, str] = field(default_factory=dict)  #: to advertise, by machine; they may be forwarded
 
 
 def choose_cluster(inventory: Inventory, machines: Sequence[Machine]) -> None:
@@ -72,6 +84,14 @@ def choose_managers(machines: Sequence[Machine], existing: Collection[str], want
     return candidates[: wanted - len(existing)]
 
 
+def _network_cause(machine: Machine, manager_address: str) -> str:
+    """Say how the network may have made a join fail: `join` itself only sees that no answer comes."""
+    failures = failures_before_join(machine, manager_address)
+    if narrow := [check for check in failures if check.subject == Check.SUBJECT_MTU]:
+        return described(narrow)
+    return _NAT_ADVICE if any(check.subject == Check.SUBJECT_MANAGERS for check in failures) else ""
+
+
 class Growth:
     """Machines on their way into the inventory's cluster, which the first one creates if there is none."""
 
@@ -79,6 +99,7 @@ class Growth:
         self, connections: Machines, inventory: Inventory, machines: Sequence[Machine], settings: Settings
     ) -> None:
         self._inventory, self._machines, self._settings = inventory, machines, settings
+        self.warnings: list[str] = []  #: those that `init` and `join` have printed
         self._is_new = not inventory.cluster_id
         if self._is_new:
             self.manager, nodes = RemoteManager(machines[0], connections.cleanup), []
@@ -88,7 +109,7 @@ class Growth:
             if settings.advertise_address not in (None, *(node.manager_address for node in nodes)):
                 raise InputError(
                     "The cluster exists already with other addresses; leave out --advertise-address. To give a new "
-                    "machine an address or a port, join it by hand with 'swarm-cli join --advertise-address'."
+                    "machine an address or a port, write HOST=IP[:PORT], or use 'swarm-cli join --advertise-address'."
                 )
             self._check_pools()
         self._nodes = {node.id: node for node in nodes}
@@ -103,6 +124,7 @@ class Growth:
         for machine in self._machines:
             try:
                 self._check(machine)
+                self._check_address(machine)
                 prepare[machine] = provision(machine, packages, release, may_install_engine=may_install)
             except MachineError as error:
                 errors[machine.name] = error
@@ -144,16 +166,57 @@ class Growth:
                 f"The cluster still has the node that it once was; run 'swarm-cli cluster remove {machine.name}' first."
             )
 
+    def _check_address(self, machine: Machine) -> None:
+        address, node = self._given_address(machine), self._nodes.get(machine.facts.node_id)
+        if not address:
+            return
+        if node:
+            current = node.manager_address or node.status.address
+            if current not in (address, split_address(address)[0]):
+                raise MachineError(
+                    f"It is a node already, at {current}; leave out its --advertise-address, or run 'swarm-cli rejoin "
+                    f"{' '.join(self._address_flags(machine))}' on it."
+                )
+        elif is_foreign(machine, address) and not self._is_forwarded(machine, address):
+            raise MachineError(
+                f"None of its interfaces has {split_address(address)[0]}; correct the address or, if NAT forwards it "
+                f"to this machine, write --advertise-address {machine.name}={address}."
+            )
+
+    def _given_address(self, machine: Machine) -> str:
+        creates_cluster = self._is_new and machine is self.manager.machine
+        default = self._settings.advertise_address if creates_cluster else None
+        return self._settings.addresses.get(machine.name, default or "")
+
+    def _is_forwarded(self, machine: Machine, address: str) -> bool:
+        """A typing error looks like NAT, so the user must have named the machine, or ssh must reach it there."""
+        host = split_address(address)[0]
+        if machine.name in self._settings.addresses:
+            return host not in machine.facts.interface_addresses
+        return is_foreign(machine, address) and host == host_of(machine.name)
+
+    def _address_flags(self, machine: Machine, default: str = "") -> list[str]:
+        if address := self._given_address(machine):
+            return address_flags(address, is_forwarded=self._is_forwarded(machine, address))
+        return address_flags(default, is_forwarded=False) if default else []
+
+    def _become_node(self, machine: Machine, script: str, token: str = "") -> None:
+        output = machine.change(script, token)
+        for warning in re.findall("^Warning: (.*)", output, re.MULTILINE):
+            self.warnings.append(f"{machine.name}: {one_line(warning)}")
+        machine.survey()
+
     def _command(self, *arguments: str) -> str:
-        ignored = (f"--ignore-check={subject}" for subject in self._settings.ignored_checks)
+        own_checks = (name for name in self._settings.ignored_checks if from_label(Check.Subject, name) not in PROBES)
+        ignored = (f"--ignore-check={name}" for name in own_checks)
         return shlex.join(["swarm-cli", *arguments, *ignored])
 
     def _first_address(self) -> str:
-        return self._settings.advertise_address or self.manager.machine.facts.address
+        return self._given_address(self.manager.machine) or self.manager.machine.facts.address
 
     def _init(self) -> Step:
-        machine, address = self.manager.machine, self._first_address()
-        advertise = [f"--advertise-address={address}"] if address else []
+        machine = self.manager.machine
+        advertise = self._address_flags(machine, machine.facts.address)
         pools = [f"--address-pool={pool}" for pool in self._settings.address_pools]
         init = self._command("init", f"--name={self._inventory.name}", *advertise, *pools)
         script = f"{init} >/dev/null"  # it prints a token
@@ -161,8 +224,7 @@ class Growth:
         def run(_: Say) -> None:
             # Also after a failure: `init` may give up waiting for a cluster that it has created.
             sign = f"! {_IS_NODE} || echo {shlex.quote(self._inventory.id)} >{CREATOR_FILE}"
-            machine.change(f"{_IS_NODE} || trap {shlex.quote(sign)} EXIT\n{script}")
-            machine.survey()
+            self._become_node(machine, f"{_IS_NODE} || trap {shlex.quote(sign)} EXIT\n{script}")
 
         return Step("create the cluster", run, machine.connection.shown(script))
 
@@ -175,14 +237,20 @@ class Growth:
 
     def _join(self, machine: Machine, role: str) -> Step:
         def script(addresses: Sequence[str]) -> str:
-            return f"{self._command('join', '--token-file=-')} -- {shlex.join(addresses)}"
+            return (
+                f"{self._command('join', '--token-file=-', *self._address_flags(machine))} -- {shlex.join(addresses)}"
+            )
 
         def run(_: Say) -> None:
             token = self.manager.ask(
                 lambda client: client.create_join_token(from_label(NodeRole, role), valid_for_s=_TOKEN_VALID_S, uses=1)
             )
-            machine.change(script(addresses or token.manager_addresses), token.text)
-            machine.survey()
+            managers = addresses or token.manager_addresses
+            try:
+                self._become_node(machine, script(managers), token.text)
+            except MachineError as error:
+                cause = _network_cause(machine, managers[0]) if managers else ""
+                raise MachineError(f"{error} {cause}".strip()) from error
 
         addresses = self._manager_addresses()
         create = self.manager.shown(

@@ -44,6 +44,8 @@ echo "docker_ce_cli=$(package docker-ce-cli db:Status-Status)"
 echo "containerd_io=$(package containerd.io db:Status-Status)"
 echo "python=$(package python3 Version | grep . || apt-cache policy python3 | sed -n 's/^ *Candidate: //p')"
 echo "engine_runs=$(grep -s '/docker.sock$' /proc/net/unix | grep -qv /run/raftswarm/ && echo yes)"
+echo "engine_snap=$(ls -d /snap/docker/current)"
+echo "addresses=$(ip -o address | sed -n 's/.* inet6* \\([^ /]*\\).*/\\1/p' | tr '\\n' ' ')"
 echo "cli=$(has swarm-cli)"
 echo "package=$(package raftswarm db:Status-Status)"
 echo "version=$(package raftswarm Version)"
@@ -93,6 +95,8 @@ class Facts:
     python: str = ""  #: such as 3.12: the one that apt has installed, or would; empty when it knows none
     uses_docker_ce: bool = False  #: it has some of Docker's own packages, with which docker.io conflicts
     starts_at_boot: bool = False  #: systemd starts its daemon
+    has_engine_snap: bool = False
+    interface_addresses: tuple[str, ...] = ()  #: empty when it lacks the command `ip`
 
     @property
     def boot_id(self) -> str:
@@ -130,6 +134,8 @@ class Facts:
             python=python[0] if python else "",
             uses_docker_ce=uses_docker_ce,
             starts_at_boot=bool(said.get("starts_at_boot")),
+            has_engine_snap=bool(said.get("engine_snap")),
+            interface_addresses=tuple(said.get("addresses", "").split()),
         )
 
 
@@ -160,12 +166,13 @@ class Machine:
             found = self.connection.run(f"flock {_LOCK} true{_SURVEY}", timeout_s=CHANGE_TIMEOUT_S)
         self.facts = Facts.parse(found.out, self.connection.address)
 
-    def change(self, script: str, secret: str = "") -> None:
-        """Run a script to its end, with `secret` as its input; MachineError says why it failed."""
+    def change(self, script: str, secret: str = "") -> str:
+        """Run a script to its end, with `secret` as its input, and return its output. Raises MachineError."""
         wrapped = _UNINTERRUPTED.format(script=shlex.quote(script))
         done = self.connection.run(wrapped, secret.encode(), CHANGE_TIMEOUT_S)
         if done.code != 0:
             raise explain(done.out + done.err)
+        return done.out
 
 
 def explain(output: str) -> MachineError:

@@ -59,7 +59,7 @@ async def machine(folder: Path, *, may_wait: bool = False) -> AsyncIterator[Mach
     config = Config(state_dir=folder / "state", run_dir=folder / "run")
     config.run_dir.mkdir(exist_ok=True)
     engine = FakeEngine()
-    node = NodeLifecycle(config, lambda _config, _node: (engine, FakeNetwork()), lambda _machine, _ignored: None)
+    node = NodeLifecycle(config, lambda _config, _node: (engine, FakeNetwork()), lambda _machine, _ignored: [])
     node.start(may_wait=may_wait)
     server = await serve(node, config.node_socket)
     try:

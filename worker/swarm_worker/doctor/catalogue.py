@@ -50,12 +50,16 @@ def examine(machine: Machine, subjects: Iterable[Subject] = tuple(_ALL)) -> list
     return found
 
 
-def refuse_unfit(machine: Machine, ignored: Collection[Subject]) -> None:
-    """Raise JoinError, with the findings and their remedies, if the machine would not work as a node. Blocks."""
+def refuse_unfit(machine: Machine, ignored: Collection[Subject]) -> list[str]:
+    """Raise JoinError, with the findings and their remedies, if the machine would not work as a node. Blocks.
+
+    Return the warnings otherwise.
+    """
     checks = examine(machine, (subject for subject in ESSENTIAL if subject not in ignored))
     if failed := [check for check in checks if check.result == Check.RESULT_FAILURE]:
         flags = dict.fromkeys(f"--ignore-check {label(Check.Subject, check.subject)}" for check in failed)
         raise JoinError(f"{' '.join(map(in_a_refusal, failed))} To continue anyway, add {' '.join(flags)}.")
+    return [in_a_refusal(check) for check in checks if check.result == Check.RESULT_WARNING]
 
 
 def in_a_refusal(check: Check) -> str:

@@ -111,11 +111,12 @@ class NodeLifecycle:
             self._refuse_if_node()
             await asyncio.to_thread(complete_addresses, request)
             request.overlay_encryption = await asyncio.to_thread(_decided, request.overlay_encryption)
-            await asyncio.to_thread(
+            warnings = await asyncio.to_thread(
                 self._refuse_unfit, preflight.first_manager(self._config, request), request.ignored_checks
             )
             failure = "The cluster could not be made"
             made = await manager_command.run(self._config, "init", request, InitResponse, failure)
+            made.warnings.extend(warnings)
             self.start()
             await self._wait_until_serving()
             return made
@@ -138,10 +139,12 @@ class NodeLifecycle:
             self._store.refuse_manager_data()
             managers = [complete(address, "manager address") for address in request.remote_addresses]
             await asyncio.to_thread(complete_addresses, request, managers[0] if managers else "")
+            warnings: list[str] = []
 
             async def check(channel: grpc.aio.Channel) -> None:
+                nonlocal warnings
                 machine = await preflight.joiner(self._config, request, channel)
-                await asyncio.to_thread(self._refuse_unfit, machine, request.ignored_checks)
+                warnings = await asyncio.to_thread(self._refuse_unfit, machine, request.ignored_checks)
 
             issued = await join.join(request.token, managers, socket.gethostname(), request.availability, check)
             node = issued.node_file(request.advertise_address, request.listen_address, request.data_path_address)
@@ -149,7 +152,9 @@ class NodeLifecycle:
             self.start()
             await self._wait_until_usable()
             answer = issued.answer
-            return JoinResponse(node_id=answer.node_id, cluster_id=answer.cluster_id, role=answer.role)
+            return JoinResponse(
+                node_id=answer.node_id, cluster_id=answer.cluster_id, role=answer.role, warnings=warnings
+            )
 
     def _refuse_if_node(self) -> None:
         if self.services is not None or self._store.load_node() is not None:

@@ -17,8 +17,8 @@ from swarm_worker.doctor.catalogue import Subject
 from swarm_worker.doctor.findings import Machine
 from swarm_worker.node.join import ISSUE_S
 
-#: Raises JoinError if a machine fails other checks than these.
-RefuseUnfit = Callable[[Machine, Collection[Subject]], None]
+#: Raises JoinError if a machine fails other checks than these, and returns the warnings.
+RefuseUnfit = Callable[[Machine, Collection[Subject]], list[str]]
 
 
 def machine_at(config: Config, at: InitRequest | JoinRequest | NodeFile, *, is_manager: bool) -> Machine:
