@@ -27,6 +27,7 @@ from swarm_cli.remote.ssh import Connection
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.cli.conftest import Program, Run
+from tests.unit.cli.examined_nodes import CLOSED, NARROW, ExaminedNodes
 from tests.unit.cli.test_login import reachable
 from tests.unit.served_cluster import ServedCluster
 
@@ -72,6 +73,7 @@ class Site:
 
     def __init__(self, folder: Path, cluster: ServedCluster) -> None:
         self.folder, self.cluster = folder, cluster
+        self.doctor = ExaminedNodes(cluster)
 
     def machine(self, name: str, **facts: str) -> None:
         """Make a machine, or change what its survey finds."""
@@ -327,6 +329,76 @@ def test_add_refuses_machines_about_which_the_cluster_disagrees(pair: Site, swar
     assert (done.code, pair.ran("n2"), pair.ran("removed")) == (1, [], [])
     assert "removed: Its node was removed from the cluster; run 'swarm-cli leave --force'" in done.err
     assert "n2: The cluster still has the node that it once was; run 'swarm-cli cluster remove n2'" in done.err
+
+
+def test_up_says_ready_only_after_the_probes_pass(pair: Site, swarm: Run) -> None:
+    pair.doctor.findings["n2"] = [CLOSED, NARROW]
+    failed = swarm("cluster", "up", "n1", "n2")
+    assert (failed.code, current_context()) == (1, "default")
+    assert f"Error: n2: {CLOSED.finding} {NARROW.finding} Try `{NARROW.remedy}`." in failed.err
+    assert "is ready" not in failed.out
+    assert swarm("cluster", "add", "n2").code == 1
+
+    pair.doctor.findings.clear()
+    assert "The cluster is ready" in swarm("cluster", "up", "n1", "n2").out
+
+
+def test_an_ignored_probe_warns_and_does_not_reach_join(pair: Site, swarm: Run) -> None:
+    pair.machine("n3")
+    pair.cluster.add_node("n3")
+    pair.doctor.findings["n3"] = [NARROW]
+    done = swarm("cluster", "add", "n3", "--ignore-check=mtu", "--ignore-check=disk")
+    assert done.code == 0
+    assert f"Warning: n3: {NARROW.finding}" in done.err
+    assert "is ready" not in done.err
+    assert "join --token-file=- --ignore-check=disk -- " in pair.ran("n3")[0]
+
+
+def test_the_snap_and_the_warnings_of_init_and_join_are_shown(site: Site, address: str, swarm: Run) -> None:
+    site.cluster.add_node("n2")
+    for name in ("n1", "n2"):
+        site.machine(name, engine_snap="/snap/docker/current" if name == "n2" else "")
+        site.fault(name, "swarm-cli", 'echo "Warning: $1 has little room." >&2')
+    done = swarm("cluster", "up", "n1", "n2", f"--advertise-address={address}")
+    snap, *others = (line for line in done.err.splitlines() if line.startswith("Warning"))
+    assert done.code == 0
+    assert snap.startswith("Warning: n2: Docker is installed as a snap")
+    assert others == ["Warning: n1: init has little room.", "Warning: n2: join has little room."]
+
+
+def test_only_a_forwarded_address_comes_with_one_to_listen_on(site: Site, swarm: Run) -> None:
+    addresses = {"n1": "203.0.113.1", "n2": "[2001:DB8::2]:3377", "n3": "192.0.2.1"}
+    for name in addresses:
+        site.machine(name, addresses="127.0.0.1 192.0.2.1")
+    flags = [f"--advertise-address={name}={address}" for name, address in addresses.items()]
+    script = swarm("cluster", "up", *addresses, *flags, "--print").out
+    assert "--advertise-address=203.0.113.1:2377 --listen-address=0.0.0.0:2377 >" in script
+    assert "'--advertise-address=[2001:db8::2]:3377' '--listen-address=[::]:3377' -- 203.0.113.1:2377" in script
+    assert "--advertise-address=192.0.2.1:2377 -- 203.0.113.1:2377" in script
+
+
+@pytest.mark.parametrize(
+    ("addresses", "code", "words"),
+    [
+        (["n9=203.0.113.1"], 2, "names 'n9'; name one of n1, n2"),
+        (["n1="], 2, "must be HOST:PORT"),
+        (["n1=203.0.113.1", "n1=203.0.113.2"], 2, "n1 has two addresses"),
+        (["n1=203.0.113.1", "n2=203.0.113.1"], 2, "gives 203.0.113.1 to two machines"),
+        (["203.0.113.1"], 1, "write --advertise-address n1=203.0.113.1:2377"),
+    ],
+)
+def test_a_wrong_address_changes_nothing(addresses: list[str], code: int, words: str, site: Site, swarm: Run) -> None:
+    site.machine("n1", addresses="192.0.2.1")
+    site.machine("n2")
+    done = swarm("cluster", "up", "n1", "n2", *(f"--advertise-address={address}" for address in addresses))
+    assert words in done.err
+    assert (done.code, site.ran("n1"), site.ran("n2")) == (code, [], [])
+
+
+def test_a_node_gets_another_address_only_by_rejoin(pair: Site, swarm: Run) -> None:
+    done = swarm("cluster", "add", "n2", "--advertise-address=203.0.113.2")
+    assert "'swarm-cli rejoin --advertise-address=203.0.113.2:2377 --listen-address=0.0.0.0:2377'" in done.err
+    assert (done.code, pair.ran("n2")) == (1, [])
 
 
 def test_add_needs_a_cluster(swarm: Run) -> None:
