@@ -3346,6 +3346,7 @@ class Cluster(_message.Message):
     RESTORATION_FIELD_NUMBER: _builtins.int
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    SERVICES_OF_0_3_UNTIL_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
     ROUTE_CA_FIELD_NUMBER: _builtins.int
@@ -3379,6 +3380,10 @@ class Cluster(_message.Message):
     @_builtins.property
     def restoration(self) -> Global___Restoration:
         """Set when the cluster was restored or recovered."""
+
+    @_builtins.property
+    def services_of_0_3_until(self) -> _timestamp_pb2.Timestamp:
+        """Set if 0.5 or a later release raised `version` from 0.3 or less: when the newest service had been created."""
 
     @_builtins.property
     def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
@@ -3417,6 +3422,7 @@ class Cluster(_message.Message):
         restoration: Global___Restoration | None = ...,
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
+        services_of_0_3_until: _timestamp_pb2.Timestamp | None = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
         route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
@@ -3425,9 +3431,9 @@ class Cluster(_message.Message):
         log_drain: _log_drain_pb2.LogDrain | None = ...,
         rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_3_until", b"services_of_0_3_until", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_3_until", b"services_of_0_3_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

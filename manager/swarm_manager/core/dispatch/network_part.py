@@ -35,6 +35,7 @@ from swarm_manager.core.dispatch.assignment_set import (
     Part,
 )
 from swarm_manager.core.releases import serving_port
+from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import (
     has_started,
     is_assigned,
@@ -175,10 +176,15 @@ def _endpoint(view: View, network: Network, task_id: str, *, names_unready: bool
         serving=is_serving(task),
         slot=task.slot,
     )
-    item.unready = names_unready and not item.serving and has_names(task)
+    item.unready = names_unready and not item.serving and has_names(task) and not _names_await_health(view, task)
     if item.serving or item.unready:
         item.hostname = _hostname_of(view, task)
     return Assignment(endpoint=item)
+
+
+def _names_await_health(view: View, task: Task) -> bool:
+    """Say whether clients may take the task's names as a sign of health, as in 0.3, which had no readiness checks."""
+    return is_of_0_3(view, task.service_id) and not task.spec.container.healthcheck.readiness
 
 
 def _hostname_of(view: View, task: Task) -> str:

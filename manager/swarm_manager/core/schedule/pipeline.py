@@ -9,7 +9,10 @@ from typing import Any
 
 from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import has_left
 from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ASSIGNED,
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -30,6 +33,7 @@ from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.schedule.ways_out import way_out
+from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -88,7 +92,7 @@ class _Placer:
         pinned: list[Task] = []
         free: list[Task] = []
         for task in tasks:
-            if task.replaces and (home := self._home_in_maintenance(task)) and admits(home, filters):
+            if task.replaces and (home := self._home_over_reboot(task)) and admits(home, filters):
                 self._assign(task, home, demand)
             else:
                 (pinned if task.node_id else free).append(task)
@@ -147,14 +151,16 @@ class _Placer:
             info = self._kept[node_id] = NodeInfo(node_id, facts, self._loads.get(node_id, NO_LOAD))
         return info
 
-    def _home_in_maintenance(self, task: Task) -> NodeInfo | None:
-        """The node of the task that this one replaces, if it is in maintenance: it keeps its tasks over a reboot."""
+    def _home_over_reboot(self, task: Task) -> NodeInfo | None:
+        """The node of the task that this one replaces, if it keeps the task over a reboot, as in maintenance."""
         old = self._txn.tasks.get(task.replaces)
         if old is None or task.node_id not in ("", old.node_id) or old.status.state == TASK_STATE_REJECTED:
             return None
         info = self._info(old.node_id)
         if info is None or info.facts.has_network_faults:
             return None
+        if _is_kept_through_shutdown(self._txn, old):
+            return info
         # A rolling reboot pauses the node first, and a database that crashes meanwhile must not wait for that to end.
         reboot = self._txn.nodes[info.id].reboot
         is_before_reboot = info.facts.refusal == PAUSED and reboot.stage == reboot.STAGE_MOVING
@@ -251,6 +257,19 @@ class _Placer:
         for task in tasks:
             advice = way_out(self._txn, task) if task.spec.container.mounts else ""
             self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, f"{reason} {advice}".rstrip())
+
+
+def _is_kept_through_shutdown(view: View, ended: Task) -> bool:
+    """Say whether a task that ended with its machine waits for it, as `on_disconnect: keep` meant in 0.3.
+
+    The node may be down already by the time that the replacement is placed.
+    """
+    node, service = view.nodes[ended.node_id], view.services.get(ended.service_id)
+    if service is None or not (ended.status.interrupted and node.description.shutting_down):
+        return False
+    if has_left(node) or node.spec.availability == NODE_AVAILABILITY_DRAIN:
+        return False
+    return service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP and is_of_0_3(view, service.id)
 
 
 def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> bool:
