@@ -219,6 +219,11 @@ def restore(
     made = daemon.call(lambda stub: stub.Restore, request, _RESTORE_S)
     for warning in made.warnings:
         warn(warning)
+    if snapshot:
+        warn(
+            "Volumes get their latest backups, which may be newer than this state; for those of its time, run "
+            f"'swarm-cli backups restore --all --at {made.taken_at.ToDatetime():%Y-%m-%dT%H:%M:%SZ}'."
+        )
     if session.format != "table":
         print_document(made, session.format)
         return

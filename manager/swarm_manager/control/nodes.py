@@ -24,7 +24,7 @@ from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.warnings import node_warnings
 from swarm_manager.core.node_changes.budgets import evicted_ids
 from swarm_manager.core.node_changes.reboot_turn import interrupt_turn
-from swarm_manager.core.state.node_names import holder_of
+from swarm_manager.core.state.node_names import former_name, holder_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, timestamp
@@ -81,7 +81,7 @@ class NodeRpcs(ServicerBase):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RemoveResponse:
             node = find(snapshot, NODE, request.id)
-            self._refuse_removal(node, force=request.force)
+            self._refuse_removal(snapshot, node, force=request.force)
             assert snapshot.cluster is not None
             changes.update(revoking(snapshot.cluster, node, changes.wall_ns))
             changes.ignores_budgets = request.ignore_budget
@@ -101,11 +101,12 @@ class NodeRpcs(ServicerBase):
                 return
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    def _refuse_removal(self, node: Node, *, force: bool) -> None:
+    def _refuse_removal(self, view: View, node: Node, *, force: bool) -> None:
         name = shown_name(node)
+        note = _note_on_lost_namesake(view, name)
         if node.spec.role == NodeRole.NODE_ROLE_MANAGER:
             raise RefusedError(
-                f"Node {name} is a manager",
+                f"{note}Node {name} is a manager",
                 Remedy(
                     action="Demote the node, then remove it.",
                     cli=f"demote it first with 'swarm-cli node demote {name}', then remove it",
@@ -123,7 +124,7 @@ class NodeRpcs(ServicerBase):
             )
         if node.status.state == NodeState.NODE_STATE_READY and not force:
             raise RefusedError(
-                f"Node {name} is up",
+                f"{note}Node {name} is up",
                 Remedy(
                     action="Have the node leave first, or remove it anyway.",
                     cli="run 'swarm-cli leave' on it first, or remove it anyway with --force",
@@ -132,6 +133,14 @@ class NodeRpcs(ServicerBase):
                     field="force",
                 ),
             )
+
+
+def _note_on_lost_namesake(view: View, name: str) -> str:
+    """Return a sentence on the node that had this name before a restore, with a blank after it; empty without one."""
+    for lost in view.nodes.values():
+        if former_name(view, lost.id) == name:
+            return f"A new machine took the name {name}; the lost node, which you may mean, is now {shown_name(lost)}. "
+    return ""
 
 
 def updated_node(node: Node, request: UpdateNodeRequest) -> Node:

@@ -7,6 +7,7 @@ import pty
 import stat
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import click
@@ -330,3 +331,18 @@ def test_what_the_daemon_refuses_is_said_in_its_words(node: FakeDaemon, swarm: R
     node.refuses = "The cluster has a quorum."
     done = swarm("recover", "--force-new-cluster", "--yes")
     assert (done.code, done.err) == (1, "Error: The cluster has a quorum.\n")
+
+
+@pytest.mark.parametrize("words", [(), ("--rehearsal",), ("--format", "json")])
+def test_restore_of_a_chosen_state_names_the_time_for_its_volumes(
+    node: FakeDaemon,
+    swarm: Run,
+    backup: Path,
+    passphrase: tuple[str, str],
+    monkeypatch: pytest.MonkeyPatch,
+    words: tuple[str, ...],
+) -> None:
+    monkeypatch.setattr("swarm_cli.local.stored_state.fetched_state", lambda *_: nullcontext(str(backup)))
+    done = swarm("restore", "--from", "/nas", "--snapshot", "old", *passphrase, "--advertise-addr", "127.0.0.1", *words)
+    assert done.code == 0
+    assert "'swarm-cli backups restore --all --at 1970-01-01T00:00:00Z'" in done.err
