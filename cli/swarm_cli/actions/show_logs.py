@@ -29,7 +29,8 @@ def log_options(command: _Command) -> _Command:
     grep = click.option(
         "--grep", default="", metavar="PATTERN", help="Show only lines that match a regular expression."
     )
-    return node_log_options(grep(details(filters(command))))
+    no_kept = click.option("--no-kept", is_flag=True, help="Leave out the kept logs of removed tasks.")
+    return node_log_options(grep(no_kept(details(filters(command)))))
 
 
 def node_log_options(command: _Command) -> _Command:
@@ -64,6 +65,7 @@ def show_logs(
     timestamps: bool,
     no_prefix: bool,
     raw: bool,
+    no_kept: bool = False,
     **wanted: Any,
 ) -> None:
     """Print the lines of a selection of tasks; IncompleteError when some could not be read."""
@@ -71,7 +73,10 @@ def show_logs(
         LogStyle(session.format, not no_prefix, timestamps=timestamps, raw=raw, details=wanted["details"])
     )
     options = _options(**wanted)
-    selection.history.MergeFrom(options.history())
+    if no_kept:
+        selection.ClearField("history")
+    else:
+        selection.history.MergeFrom(options.history())
     stream = session.client.logs(selection, options, on_problem=warn)
     for lines in stream:
         writer.write(lines)

@@ -122,3 +122,10 @@ def test_a_node_that_cannot_be_asked_is_named_and_fails_nothing(cluster, swarm, 
     cluster.nodes.kept["n1"] = folder
     keep("abcdefg1", 1)
     assert printed("logs abcdefg1") == [1]
+
+
+def test_kept_logs_can_be_left_out(keep, printed):
+    keep("stopped", 1, slot=1)
+    for command in ("logs", "service logs"):
+        assert printed(f"{command} web --tail 1") == [1, 1000]
+        assert printed(f"{command} web --tail 1 --no-kept") == [1000]
