@@ -1,6 +1,6 @@
 """Standalone containers: create, start, stop, change and remove them (core/orchestrate/standalone.py)."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from swarm_api.control_pb2 import CreateServiceRequest
 from swarm_api.defaults import ENGINE_NETWORKS
@@ -24,7 +24,7 @@ from swarm_manager.control import engine_networks
 from swarm_manager.control.container_reads import ContainerReadRpcs, find_container
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.network_waits import NetworkWaitRpcs
-from swarm_manager.control.permitted import find, require
+from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.control.port_checks import refuse_taken_ports
 from swarm_manager.control.service_checks import refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import with_grace
@@ -33,7 +33,8 @@ from swarm_manager.core.access.container_names import docker_name, is_name_taken
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.backups.renamed_containers import renamed_records
-from swarm_manager.core.orchestrate.standalone import is_away, is_drained, is_over, task_of
+from swarm_manager.core.orchestrate.standalone import is_away, is_drained, is_over, needs_another_node, task_of
+from swarm_manager.core.schedule.projects import shared_node_warnings
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -68,7 +69,9 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
             changes.create(service)
             changes.mounts = prepared.mount_terms()
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
-            return ContainerChange(id=hex_id(service_id), warnings=prepared.warnings)
+            visible = filter(sees(snapshot), snapshot.services.values())
+            warnings = [*prepared.warnings, *shared_node_warnings(snapshot, resolved.task, visible)]
+            return ContainerChange(id=hex_id(service_id), warnings=warnings)
 
         return await write(self._store, request, ContainerChange, decide)
 
@@ -114,7 +117,8 @@ class StandaloneRpcs(ContainerReadRpcs, NetworkWaitRpcs):
             if name_of(changed) != name_of(service):
                 for record in renamed_records(snapshot, service, name_of(changed)):
                     changes.follow(record)
-            return ContainerChange(id=hex_id(service.id), unchanged=changed == service)
+            warnings = _start_warnings(snapshot, changed) if changed.run.number > service.run.number else ()
+            return ContainerChange(id=hex_id(service.id), unchanged=changed == service, warnings=warnings)
 
         return await write(self._store, request, ContainerChange, decide)
 
@@ -181,6 +185,15 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
         ports = allocated_ports(view, service)  # in this commit, so that only one of two starts gets a port
         del service.endpoint.ports[:]
         service.endpoint.ports.extend(ports)
+
+
+def _start_warnings(view: View, service: Service) -> Iterator[str]:
+    task = task_of(view, service)
+    if task is not None and needs_another_node(view, service, task):
+        yield (
+            f"The node of container {name_of(service)} is down or removed; if another node can take the container, it "
+            "starts there without its own files."
+        )
 
 
 def _refuse_unfit_place(view: View, service: Service) -> None:

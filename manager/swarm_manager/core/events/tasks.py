@@ -116,7 +116,10 @@ def _why_replaced(view: View, old: Task, new: Task) -> str:
         return f"failed: {problem_of(old.status)}"
     cause = cause_of_replacement(view, new)
     if cause is Cause.NODE_LOST and is_live(old):
-        return f"was lost: its node {'is down' if old.node_id in view.nodes else 'was removed'}"
+        reason = f"was lost: its node {'is down' if old.node_id in view.nodes else 'was removed'}"
+        if is_standalone(old):  # Docker's answer to a start has no room for a warning
+            reason += "; on another node, the container starts without its own files"
+        return reason
     return _REASONS.get(cause, "") if is_live(old) or old.status.state == TASK_STATE_COMPLETE else ""
 
 

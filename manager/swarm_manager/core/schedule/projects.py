@@ -6,9 +6,9 @@ preference: existing data, constraints and reservations come first, and containe
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from swarm_api.kinds import SERVICE, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.networks import shared_service
@@ -39,6 +39,22 @@ def preferred_node(view: View, spec: TaskSpec) -> str:
     """Return the node on which a container's new data should begin; empty if any will do."""
     project = project_of(spec)
     return home_of(view, project) if project and has_data(spec) else ""
+
+
+def shared_node_warnings(view: View, spec: TaskSpec, services: Iterable[Service]) -> Iterator[str]:
+    """Warn if a new container looks like a further member of a database: the same image, with volumes of its own."""
+    project = project_of(spec)
+    if not project or len(view.nodes) < 2 or spec.placement.constraints or spec.placement.affinities:
+        return
+    volumes = [view.named(VOLUME, mount.source) for mount in filter(is_local, spec.container.mounts)]
+    if not volumes or any(volume.data for volume in filter(None, volumes)):
+        return
+    members = (service.spec.task for service in services if project_of(service.spec.task) == project)
+    if any(member.container.image == spec.container.image and has_data(member) for member in members):
+        yield (
+            f"The new volumes of project {project} begin on one node, so its containers of {spec.container.image} "
+            "fail together; to spread them, create each with the variable constraint:node==NODE."
+        )
 
 
 def partner_node(view: View, spec: TaskSpec) -> str:
