@@ -11,6 +11,9 @@ from testbed.errors import TestbedError
 from testbed.process import run
 
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+_DEBIAN_TEMPLATE = Path("/usr/share/python-apt/templates/Debian.info")  # Ubuntu has it too
+# The machine's proxy applies to us. Its hooks and its choice of a release are meant for its own packages.
+_IGNORED_SETTINGS = ("APT::Update", "APT::Install", "APT::Default-Release", "AptCli::Hooks", "Binary::apt-get")
 
 
 @dataclass(frozen=True)
@@ -31,14 +34,16 @@ class Apt:
 
     def __init__(self, folder: Path, release: str) -> None:
         self._folder = folder
-        (folder / "lists" / "partial").mkdir(parents=True)
+        (folder / "lists" / "partial").mkdir(parents=True, exist_ok=True)
         (folder / "status").touch()
-        signed_by = f"[signed-by={_KEYRING}] " if _KEYRING.exists() else ""
-        (folder / "sources.list").write_text(f"deb {signed_by}{debian_source()} {release} main\n")
+        (folder / "apt.conf").write_text("".join(f"#clear {name};\n" for name in _IGNORED_SETTINGS))
+        options = f"signed-by={_KEYRING} target=Packages"
+        (folder / "sources.list").write_text(f"deb [{options}] {debian_source()} {release} main\n")
+        self._has_lists = False
 
     def offered(self, names: Sequence[str]) -> list[Package]:
         """The newest version of these packages."""
-        self._run("apt-get", "update", timeout_s=300)
+        self._update()
         said = self._run("apt-get", "--print-uris", "download", *names)
         found = re.findall(r"^'\S+' ((\S+?)_\S+) \d+ SHA256:(\w+)", said, re.MULTILINE)
         return [Package(name, file, sha256) for file, name, sha256 in found]
@@ -54,31 +59,49 @@ class Apt:
 
     def download_with_dependencies(self, names: Sequence[str]) -> None:
         """Put these packages into the folder, with all that they depend on."""
-        self._run("apt-get", "update", timeout_s=300)
-        options = ("-y", "--download-only", "--no-install-recommends", "-o", f"Dir::Cache::archives={self._folder}")
-        self._run("apt-get", "install", *options, *names, timeout_s=600)
+        self._update()
+        self._run("apt-get", "install", "-y", "--download-only", *names, timeout_s=600)
 
-    def _run(self, program: str, *words: str, timeout_s: float = 60) -> str:
+    def files_with_dependencies(self, names: Sequence[str]) -> dict[str, Path]:
+        """Return where `download_with_dependencies` puts each package, by its name."""
+        self._update()
+        said = self._run("apt-get", "--simulate", "install", *names)
+        found = re.findall(r"^Inst (\S+) \((\S+) .*\[(\w+)\]\)", said, re.MULTILINE)
+        return {
+            name: self._folder / f"{name}_{version.replace(':', '%3a')}_{arch}.deb" for name, version, arch in found
+        }
+
+    def _update(self) -> None:
+        if not self._has_lists:
+            self._run("apt-get", "update", "--error-on=any", timeout_s=300)
+            self._has_lists = True
+
+    def _run(self, program: str, *words: str, timeout_s: float = 120) -> str:
         settings = {
             "Dir::Etc::SourceList": self._folder / "sources.list",
             "Dir::Etc::SourceParts": "-",
             "Dir::State::Lists": self._folder / "lists",
             "Dir::State::status": self._folder / "status",
-            "Dir::Cache": self._folder / "cache",
+            "Dir::State::extended_states": self._folder / "extended_states",
+            "Dir::Etc::Preferences": self._folder / "preferences",
+            "Dir::Etc::PreferencesParts": "/dev/null",
+            "Dir::Cache": self._folder,
+            "Dir::Cache::pkgcache": "pkgcache.bin",
+            "Dir::Cache::archives": self._folder,
+            "APT::Install-Recommends": "false",
             "APT::Sandbox::User": "root",
         }
         options = [word for key, value in settings.items() for word in ("-o", f"{key}={value}")]
-        argv = ["env", "LC_ALL=C", program, "-q", *options, *words]
+        argv = ["env", "LC_ALL=C", program, "-q", "-c", "apt.conf", *options, *words]
         return run(["sh", "-c", 'cd "$0" && exec "$@"', self._folder, *argv], timeout_s=timeout_s).stdout
 
 
 def debian_source() -> str:
-    """The address from which this machine gets its own Debian packages."""
+    """Return the address of Debian's packages: this machine's mirror, or Debian's own on another system."""
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"]
-    found = run(query).stdout.split()
+    found = [address for address in run(query).stdout.split() if not address.startswith("cdrom:")]
+    if not found and _DEBIAN_TEMPLATE.exists():
+        found = re.findall(r"^BaseURI: (\S+/debian/?)$", _DEBIAN_TEMPLATE.read_text(), re.MULTILINE)
     if not found:
-        run(["apt-get", "update", "-qq"], timeout_s=300)  # a fresh machine has no lists yet
-        found = run(query).stdout.split()
-    if not found:
-        raise TestbedError("apt has no source of Debian packages, for other engines and roots: use a Debian machine")
+        raise TestbedError("this machine knows no source of Debian's packages, for images and roots: run scripts/setup")
     return found[0]

@@ -1,18 +1,19 @@
 """Debian packages: which ones an image needs, fetched by apt, without touching what is installed here.
 
 apt is asked with a status file of our own, as if for a machine on which only INSTALL_ONLY is installed: it answers
-with everything else that is needed. Only packages from Debian are taken, whatever other sources the machine has.
+with everything else that is needed. They come from the release that the Dockerfiles name, whatever this machine runs.
 """
 
 from __future__ import annotations
 
-import re
 import subprocess
 import tarfile
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from pathlib import Path
 
-from testbed.errors import CommandFailed, TestbedError
+from testbed.apt import Apt
+from testbed.errors import TestbedError
 from testbed.process import run
 
 # Needed by packages only to be installed, started or configured, which never happens to ours.
@@ -35,7 +36,7 @@ INSTALL_ONLY = {
     "tar": "",
     "usrmerge": "",
 }
-_PREFERENCES = "Package: *\nPin: release o=Debian\nPin-Priority: 990\n"
+_RELEASE = "bookworm"
 _STATUS = """\
 Package: {name}
 Status: install ok installed
@@ -56,45 +57,31 @@ class Packages:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._archives = folder / "archives"
 
     def closure(self, wanted: Sequence[str]) -> dict[str, Path]:
         """Every package that `wanted` needs, itself included, and where its file is (or will be after `fetch`)."""
-        self._prepare()
-        try:
-            said = self._apt("--simulate", "install", *wanted)
-        except CommandFailed:
-            run(["apt-get", "update", "-qq"], timeout_s=300)  # a fresh machine has no lists yet
-            said = self._apt("--simulate", "install", *wanted)
-        found = re.findall(r"^Inst (\S+) \((\S+) .*\[(\w+)\]\)", said, re.MULTILINE)
-        return {name: self._archives / _file_name(name, version, arch) for name, version, arch in found}
+        return self._apt.files_with_dependencies(wanted)
 
     def fetch(self, wanted: Iterable[str]) -> None:
         """Download what `wanted` needs and is not here yet."""
-        self._prepare()
-        self._apt("--download-only", "-y", "install", *sorted(set(wanted)), timeout_s=600)
+        self._apt.download_with_dependencies(sorted(set(wanted)))
 
-    def _apt(self, *words: str, timeout_s: float = 120) -> str:
-        settings = {
-            "Dir::State::status": self._folder / "status",
-            "Dir::Etc::Preferences": self._folder / "preferences",
-            "Dir::Cache::archives": self._archives,
-            "APT::Sandbox::User": "root",
-            "Debug::NoLocking": "1",  # the machine's own locks stand for its own packages, not for ours
-        }
-        options = [word for key, value in settings.items() for word in ("-o", f"{key}={value}")]
-        argv = ["apt-get", "-q", "--no-install-recommends", *options, *words]
-        return run(argv, timeout_s=timeout_s).stdout
+    def fetch_alone(self, name: str) -> Path:
+        """Download a package without those that it needs, and return its file."""
+        (package,) = self._apt.offered([name])
+        self._apt.download([package])
+        return self._folder / package.file
 
-    def _prepare(self) -> None:
-        (self._archives / "partial").mkdir(parents=True, exist_ok=True)
-        (self._folder / "preferences").write_text(_PREFERENCES)
+    @cached_property
+    def _apt(self) -> Apt:
+        apt = Apt(self._folder, _RELEASE)
         architecture = run(["dpkg", "--print-architecture"]).stdout.strip()
         entries = (
             _STATUS.format(name=name, architecture=architecture, provides=provides)
             for name, provides in INSTALL_ONLY.items()
         )
         (self._folder / "status").write_text("".join(entries).replace("Provides: \n", ""))
+        return apt
 
 
 def open_files(package: Path) -> subprocess.Popen[bytes]:
@@ -115,7 +102,3 @@ def read_file(package: Path, path: str) -> bytes:
                     assert content is not None
                     return content.read()
     raise TestbedError(f"{package.name} has no {path}: Debian's packages are not what they were")
-
-
-def _file_name(name: str, version: str, architecture: str) -> str:
-    return f"{name}_{version.replace(':', '%3a')}_{architecture}.deb"

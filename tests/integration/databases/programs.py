@@ -21,9 +21,8 @@ def from_debian(*names, alone=""):
             with locked(cache_folder()):
                 files = packages.closure(names)
                 packages.fetch(names)
-            if alone:
-                subprocess.run(["apt-get", "download", "-qq", alone], cwd=_FOLDER, check=True)
-                files[alone] = max(_FOLDER.glob(f"{alone}_*.deb"))
+                if alone:
+                    files[alone] = packages.fetch_alone(alone)
             for name, file in files.items():
                 if not name.startswith(_NOT_NEEDED):
                     subprocess.run(["dpkg-deb", "--extract", file, root], check=True)
