@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, sync_playwright
 
 from testbed.errors import RequirementMissing
 
-_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser")
+_PROGRAMS = ("chromium-headless-shell", "google-chrome", "chromium", "chromium-browser")
 _FLAGS = (
     "--disable-background-networking",
     "--disable-component-update",

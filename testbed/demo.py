@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import subprocess
 import sys
@@ -48,6 +49,7 @@ COMPOSE = CHECKOUT / "examples" / "rnn" / "docker-compose.yml"
 REPLICAS = {"front": 2, "worker": 5, "redis": 1}
 PORT = 8080
 ROUTE = "https://rnn.localhost/"
+_SUDO = "sudo " if "SUDO_USER" in os.environ else ""  # before the commands that we suggest
 # Runs on a host: asks every address once and prints what came back, a JSON document a line.
 _ASK = """
 import json, sys, urllib.request
@@ -103,6 +105,7 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def _show(testbed: Testbed, engine: str | None) -> None:
+    _install()
     swarm = _bring_up(testbed, engine)
     _ask_everywhere(testbed, swarm)
     _ask_by_route(testbed, swarm)
@@ -112,6 +115,7 @@ def _show(testbed: Testbed, engine: str | None) -> None:
 
 def _check(testbed: Testbed, engine: str | None) -> None:
     """All of it, asserted. The hosts are removed in the end, whatever happened."""
+    _install()
     try:
         swarm = _bring_up(testbed, engine)
         before = _ask_everywhere(testbed, swarm)
@@ -145,10 +149,6 @@ def _down(testbed: Testbed) -> None:
 
 
 def _bring_up(testbed: Testbed, engine: str | None) -> Swarm:
-    requirements.check_machine()
-    with _step("installing what is missing"):
-        _install()
-    requirements.check()
     with _step("making the images, from Debian's packages"):
         build(EXAMPLE_IMAGES)
     with _step(f"bringing up {HOSTS} hosts with engines of their own"):
@@ -165,9 +165,10 @@ def _bring_up(testbed: Testbed, engine: str | None) -> Swarm:
 
 
 def _install() -> None:
-    done = subprocess.run([CHECKOUT / "scripts" / "setup", "run"], check=False)
+    done = subprocess.run([CHECKOUT / "scripts" / "setup", "demo"], check=False)
     if done.returncode != 0:
-        raise DemoFailed("what is needed could not be installed: the message above says what")
+        sys.exit(1)  # the set-up has said why
+    requirements.check()
 
 
 def _wait_for_replicas(swarm: Swarm, count: int) -> None:
@@ -334,7 +335,7 @@ def _print_answers(answers: Sequence[Answer], places: dict[str, str]) -> None:
 
 def _print_what_next(testbed: Testbed, swarm: Swarm) -> None:
     name = testbed.layout.name
-    on = f"scripts/testbed --name {name}"
+    on = f"{_SUDO}scripts/testbed --name {name}"
     down = _command(testbed, "down")
     print(f"""
 It is running. Try:
@@ -365,7 +366,8 @@ minutes; `{_command(testbed, "link")}` prints another.""")
 
 def _command(testbed: Testbed, action: str) -> str:
     name = testbed.layout.name
-    return f"scripts/demo {action}" if name == default_name(DEFAULT_NAME) else f"scripts/demo {action} --name {name}"
+    command = f"{_SUDO}scripts/demo {action}"
+    return command if name == default_name(DEFAULT_NAME) else f"{command} --name {name}"
 
 
 @contextmanager

@@ -165,7 +165,7 @@ class Host:
     def environment(self) -> dict[str, str]:
         """The environment of a root login in the host."""
         # PYTHONPATH: the code under test may be another checkout than the one that the virtual environment has.
-        names = ("PYTHONPATH", "GOGC", "TERM", "COLUMNS", "LINES", "NO_COLOR")
+        names = ("PYTHONPATH", "PYTHONPYCACHEPREFIX", "GOGC", "TERM", "COLUMNS", "LINES", "NO_COLOR")
         kept = {name: os.environ[name] for name in names if name in os.environ}
         fixed = {"LANG": "C.UTF-8", "USER": "root", "SHELL": "/bin/sh", "PYTHONUNBUFFERED": "1"}
         path = f"{self.own_installation}/bin:{self.engine.programs}:{self._layout.engine_programs}:{tool_path()}"

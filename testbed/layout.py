@@ -14,6 +14,7 @@ from testbed.errors import TestbedError
 CHECKOUT = Path(__file__).resolve().parents[1]
 MAX_HOSTS = 50
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+ENGINE_HELPERS = "/usr/local/libexec/docker:/usr/libexec/docker"  # where Docker's own packages have docker-init
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,23}")
 
 
@@ -103,4 +104,4 @@ def tool_path() -> str:
     """PATH inside hosts: the virtual environment with the swarm-* commands first, then the machine's programs."""
     own = [os.environ.get("RAFTSWARM_VENV"), str(CHECKOUT / ".venv"), sys.prefix]
     found = [f"{venv}/bin" for venv in own if venv and Path(venv, "bin", "swarm-cli").exists()]
-    return ":".join([*found[:1], SYSTEM_PATH])
+    return ":".join([*found[:1], SYSTEM_PATH, ENGINE_HELPERS])
