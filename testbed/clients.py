@@ -22,6 +22,8 @@ CLUSTER_SOCKET = "/run/raftswarm/docker.sock"
 ENGINE_SOCKET = "/var/run/docker.sock"
 DEBIAN_DOCKER = Path("/usr/bin/docker")
 
+_BUILDX = "0.29.1"
+_COMPOSE = {2: "2.40.1", 5: "5.5.1"}
 _DOCKER_PY = "7.0.0"  # the source packages of later versions have no tests
 _DOCKER_PY_NEEDS = (
     "pytest==7.4.4", "pytest-timeout==2.2.0", "paramiko==3.5.1", "requests==2.31.0", "urllib3==1.26.18",
@@ -69,7 +71,21 @@ class Docker:
 
 
 def buildx() -> Path:
-    return _plugin("docker-buildx", "0.29.1")
+    """Return buildx. Without micromamba, it is the older one of Debian 13."""
+    if not shutil.which("micromamba"):
+        return _plugin_of_debian("docker-buildx")
+    program = _from_conda_forge("docker-buildx", _BUILDX, "docker-buildx")
+
+    def wrap(folder: Path) -> None:
+        # This build does not know its own version, and compose refuses a buildx that seems old.
+        (folder / program.name).write_text(
+            "#!/bin/sh\n"
+            f'[ "$1" = docker-cli-plugin-metadata ] || exec "{program}" "$@"\n'
+            f'"{program}" "$@" | sed s/v0.0.0+unknown/v{_BUILDX}/\n'
+        )
+        (folder / program.name).chmod(0o755)
+
+    return _cached(f"docker-buildx-{_BUILDX}-wrapper", wrap) / program.name
 
 
 def newest_docker() -> Path:
@@ -89,12 +105,12 @@ def actionlint() -> Path:
 
 
 def compose(major: int) -> Path:
-    """Return the program of compose 1, 2 or 5."""
+    """Return the program of compose 1, 2 or 5. Without micromamba, 2 is the older one of Debian 13."""
     if major == 1:
         return _cached("docker-compose-1", _unpack_compose_1) / "docker-compose"
-    if major == 2:
-        return _plugin("docker-compose", "2.40.1")
-    return _from_conda_forge("docker-compose", "5.5.1", "docker-compose")
+    if major == 2 and not shutil.which("micromamba"):
+        return _plugin_of_debian("docker-compose")
+    return _from_conda_forge("docker-compose", _COMPOSE[major], "docker-compose")
 
 
 def docker_py() -> Path:
@@ -147,11 +163,7 @@ def _unpack_docker_py(folder: Path) -> None:
     run([*_PIP, "install", "--target", folder / "packages", *_DOCKER_PY_NEEDS], timeout_s=_TIMEOUT_S)
 
 
-def _plugin(name: str, version: str) -> Path:
-    """Return this version of a plugin of the docker CLI or, without micromamba, the older one of Debian 13."""
-    if shutil.which("micromamba"):
-        return _from_conda_forge(name, version, name)
-
+def _plugin_of_debian(name: str) -> Path:
     def unpack(folder: Path) -> None:
         with tempfile.TemporaryDirectory(dir=folder) as archives:
             apt = Apt(Path(archives), "trixie")
