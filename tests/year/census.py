@@ -42,6 +42,8 @@ def of_memory(manager):
             waiting.extend((value.__qualname__, cell) for cell in value.__closure__ or ())
         elif isinstance(value, MethodType | CellType | partial):
             waiting.extend((name, part) for part in gc.get_referents(value))
+        elif isinstance(value, tuple) and hasattr(value, "_fields"):  # a record, whose fields are not entries
+            waiting.extend((name, field) for field in value)
         elif isinstance(value, Mapping | set | frozenset | list | tuple | deque):
             figures[name] += len(value)
             waiting.extend((name, item) for item in (value.values() if isinstance(value, Mapping) else value))
