@@ -1,8 +1,9 @@
 """Other versions of Docker's engine than the installed one: `scripts/engine`.
 
 They are Debian's packages of other releases, unpacked into a cache (/var/cache/raftswarm/engines, or $RAFTSWARM_CACHE)
-and never installed. `engines.toml` names each package with its version and hash. Debian keeps only the newest version
-of a package: when it has another one, `fetch` says so and takes it only when asked to.
+and never installed. A stable release's packages are taken with their latest fixes. For the unstable suite,
+`engines.toml` names each package with its version and hash. Debian keeps only the newest version of a package: when it
+has another one, `fetch` says so and takes it only when asked to.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 
+from testbed import stable
 from testbed.apt import Apt, Package
 from testbed.errors import TestbedError
 from testbed.images.catalogue import cache_folder, locked
@@ -30,7 +32,7 @@ Other versions of Docker's engine, for the testbed. Nothing is installed on this
 """
 _PINS = Path(__file__).with_name("engines.toml")
 _PROGRAMS = ("docker.io", "docker-cli", "containerd", "runc")  # docker-init is the machine's own
-_LIBRARIES = ("libc6", "libseccomp2")  # runc needs newer ones than Debian 12 has; the other programs do not
+_LIBRARIES = ("libc6", "libseccomp2")  # the machine's own may be too old for the programs
 
 
 def fetch(version: str, *, any_package: bool = False) -> Path:
@@ -41,6 +43,7 @@ def fetch(version: str, *, any_package: bool = False) -> Path:
     """
     if version not in _pins():
         raise TestbedError(f"Docker {version} cannot be fetched: there is {', '.join(_pins())}")
+    stable.check_release(_pins()[version]["release"])
     target = _folder() / version
     with locked(_folder()):
         if not (target / "packages").exists():
@@ -56,33 +59,13 @@ def major_version(version: str) -> str:
     return next(file for file in files if file.startswith("docker.io_")).removeprefix("docker.io_").partition(".")[0]
 
 
-def fetch_compose() -> Path:
-    """Have the newest docker compose that Debian offers in the cache, and return the program."""
-    return fetch_plugin("docker-compose")
-
-
-def fetch_plugin(package_name: str) -> Path:
-    """Have Debian's newest package of a plugin of the docker CLI in the cache, and return the program."""
-    program = _folder() / package_name
-    with locked(_folder()):
-        if not program.exists():
-            with tempfile.TemporaryDirectory(dir=_folder(), prefix="archives-") as name:
-                archives = Path(name)
-                apt = Apt(archives, "sid")
-                (package,) = apt.offered([program.name])
-                apt.download([package])
-                run(["dpkg-deb", "-x", archives / package.file, archives])
-                next(archives.glob(f"usr/*/docker/cli-plugins/{program.name}")).rename(program)
-    return program
-
-
 def _make(version: str, archives: Path, target: Path, *, any_package: bool) -> None:
     pins = _pins()[version]
     release = pins["release"]
     apt = Apt(archives, release)
     offered = apt.offered((*_PROGRAMS, *_LIBRARIES))
     others = [f"{package.name} {package.version}" for package in offered if pins.get(package.file) != package.sha256]
-    if others and not any_package:
+    if others and not any_package and release not in stable.RELEASES:
         raise TestbedError(
             f"Debian's {release} has other packages now than testbed/engines.toml names: {', '.join(others)}; "
             f"accept them with scripts/engine fetch {version} --any-package"
@@ -90,7 +73,7 @@ def _make(version: str, archives: Path, target: Path, *, any_package: bool) -> N
     apt.download(offered)
     _unpack_programs(archives, offered, target / "bin")
     libraries = [archives / package.file for package in offered if package.name in _LIBRARIES]
-    link_with_packages(target / "bin" / "runc", libraries, target / "lib", archives)
+    link_with_packages(target.glob("bin/*"), libraries, target / "lib", archives)
     (target / "packages").write_text("".join(f"{package.file} {package.sha256}\n" for package in offered))
 
 

@@ -4,6 +4,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
+from testbed import stable
 from testbed.apt import Apt
 from testbed.errors import RequirementMissing
 from testbed.images.catalogue import cache_folder, locked
@@ -11,8 +12,11 @@ from testbed.linking import link_with_packages
 from testbed.process import run
 
 INSTALLED = "installed"
-#: On Debian 12 these have HAProxy 2.6, 3.0, and 3.2 or what has followed it.
-RELEASES = (INSTALLED, "trixie", "sid")
+#: On Debian 12 these have HAProxy 2.6 and 3.0.
+STABLE_RELEASES = (INSTALLED, "trixie")
+#: It has HAProxy 3.2 or what has followed it.
+UNSTABLE_RELEASE = "sid"
+RELEASES = (*STABLE_RELEASES, UNSTABLE_RELEASE)
 
 
 def program(release: str) -> Path:
@@ -24,6 +28,7 @@ def program(release: str) -> Path:
 
 def debian_program(package: str, release: str) -> Path:
     """Return the program that has its package's name, from another release of Debian."""
+    stable.check_release(release)
     folder = cache_folder().with_name(package) / release
     with locked(folder.parent):
         if not (folder / package).exists():
@@ -46,5 +51,5 @@ def _fetch(package: str, release: str, folder: Path) -> None:
         Apt(archives, release).download_with_dependencies([package])
         run(["dpkg-deb", "-x", next(archives.glob(f"{package}_*.deb")), archives / "root"])
         unpacked = next(archives.glob(f"root/usr/*bin/{package}"))
-        link_with_packages(unpacked, archives.glob("*lib*.deb"), folder / "lib", archives)
+        link_with_packages([unpacked], archives.glob("*lib*.deb"), folder / "lib", archives)
         unpacked.rename(folder / package)

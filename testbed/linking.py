@@ -7,8 +7,8 @@ from testbed.images.packages import Packages
 from testbed.process import run
 
 
-def link_with_packages(program: Path, packages: Iterable[Path], libraries: Path, scratch: Path) -> None:
-    """Unpack the packages' libraries into a new folder, and write its path into the program.
+def link_with_packages(programs: Iterable[Path], packages: Iterable[Path], libraries: Path, scratch: Path) -> None:
+    """Unpack the packages' libraries into a new folder, and write its path into the programs that load libraries.
 
     A wrapper would not do for a program that executes itself again, as runc and HAProxy do.
     """
@@ -23,4 +23,8 @@ def link_with_packages(program: Path, packages: Iterable[Path], libraries: Path,
     tools.fetch(["patchelf"])
     run(["dpkg-deb", "-x", patchelf, scratch / "patchelf"])
     change: list[str | Path] = ["--set-interpreter", loader, "--set-rpath", libraries, "--force-rpath"]
-    run([scratch / "patchelf" / "usr" / "bin" / "patchelf", *change, program])
+    tool = scratch / "patchelf" / "usr" / "bin" / "patchelf"
+    for program in programs:
+        is_dynamic = run([tool, "--print-interpreter", program], check=False).returncode == 0
+        if is_dynamic:
+            run([tool, *change, program])

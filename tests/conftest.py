@@ -7,15 +7,18 @@ with one sentence instead of being skipped: a test that quietly did not run prov
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import signal
 from collections.abc import Iterator
 
-import hypothesis
 import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
+
+from testbed.stable import ONLY_STABLE
+from tests import seeds
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
@@ -33,9 +36,7 @@ LONGEST_FILES = (
 os.environ.setdefault("GOGC", "400")
 os.environ.setdefault("TESTBED_FORK", "1")  # see testbed/fork_server.py
 
-hypothesis.settings.register_profile("busy", deadline=None)  # wall time per example says nothing on a busy machine
-hypothesis.settings.register_profile("quick", deadline=None, max_examples=20)  # of the fast loop
-hypothesis.settings.load_profile("busy")
+seeds.configure_hypothesis()
 
 
 def pytest_configure() -> None:
@@ -92,6 +93,18 @@ class _SharingFolderAsOneFile(LoadFileScheduling):
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFileScheduling | None:
     return _SharingFolderAsOneFile(config, log) if config.getvalue("dist") == "loadfile" else None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Keep chance and Debian's unstable suite out of a test and of its fixtures, unless it is a soak."""
+    is_soak = item.get_closest_marker("soak") or item.path.name.startswith("soak_")
+    with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
+        if not is_soak:
+            stack.enter_context(seeds.seeded(item.nodeid))
+        if not is_soak and not os.environ.get("TESTBED_ENGINE"):
+            patch.setenv(ONLY_STABLE, "1")
+        return (yield)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

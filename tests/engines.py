@@ -7,7 +7,11 @@ import pytest
 from testbed import engine_versions
 from testbed.errors import TestbedError
 
-OTHERS = ("26", "28")
+STABLE = "26"
+#: It comes from Debian's unstable suite, so only soaks may use it.
+UNSTABLE = "28"
+OTHERS = (STABLE, UNSTABLE)
+EACH_OTHER = (STABLE, pytest.param(UNSTABLE, marks=pytest.mark.soak))
 
 
 def fetched(version: str) -> str:

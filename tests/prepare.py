@@ -6,11 +6,11 @@ from functools import partial
 
 from testbed import artifacts, clients, engine_versions, haproxy, roots
 from testbed.errors import TestbedError
-from tests.engines import OTHERS
+from tests.engines import STABLE
 
 STEPS: dict[str, Callable[[], object]] = {
-    **{f"Docker {version}": partial(engine_versions.fetch, version, any_package=True) for version in OTHERS},
-    **{f"HAProxy ({release})": partial(haproxy.program, release) for release in haproxy.RELEASES},
+    f"Docker {STABLE}": partial(engine_versions.fetch, STABLE),
+    **{f"HAProxy ({release})": partial(haproxy.program, release) for release in haproxy.STABLE_RELEASES},
     "a root of Debian": partial(roots.layers, "bookworm", roots.ENGINE_AND_DEPENDENCIES),
     "docker compose": partial(clients.compose, 2),
     "Traefik": clients.traefik,

@@ -32,7 +32,7 @@ from tests.e2e.test_network_modes import test_plain_containers_join_an_attachabl
 from tests.engines import OTHERS, fetched
 from tests.network_faults.stage import SHORT, Stage
 
-pytestmark = pytest.mark.soak  # the suite has these versions without a cluster, in tests/integration/worker
+pytestmark = pytest.mark.soak  # the suite has Docker 26 without a cluster, in tests/integration/worker
 
 OLDER, NEWER = OTHERS
 

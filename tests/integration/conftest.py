@@ -8,7 +8,9 @@ from testbed import clients, haproxy
 from testbed.errors import RequirementMissing
 
 
-@pytest.fixture(scope="module", params=haproxy.RELEASES)
+@pytest.fixture(
+    scope="module", params=[*haproxy.STABLE_RELEASES, pytest.param(haproxy.UNSTABLE_RELEASE, marks=pytest.mark.soak)]
+)
 def each_haproxy(request):
     """Run the test with each release's HAProxy first on the search path, and give the program's path."""
     program = haproxy.program(request.param)

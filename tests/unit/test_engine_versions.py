@@ -1,12 +1,15 @@
 """`scripts/engine fetch`: the packages are those that were pinned, or it says which others there are."""
 
+import os
 from pathlib import Path
 
 import pytest
 
-from testbed import engine_versions
+from testbed import engine_versions, haproxy
 from testbed.engine_versions import Package, fetch, major_version
 from testbed.errors import TestbedError
+from testbed.stable import ONLY_STABLE
+from tests.engines import fetched
 
 
 @pytest.fixture
@@ -24,6 +27,7 @@ def debian(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[Package]:
             raise TestbedError(f"downloading {packages[0].version}")
 
     monkeypatch.setenv("RAFTSWARM_CACHE", str(tmp_path))
+    monkeypatch.delenv(ONLY_STABLE, raising=False)
     monkeypatch.setattr(engine_versions, "Apt", Apt)
     return offered
 
@@ -45,6 +49,26 @@ def test_the_major_version_is_that_of_the_fetched_package(debian: list[Package],
     (tmp_path / "engines/28").mkdir(parents=True)
     (tmp_path / "engines/28/packages").write_text("runc_1.4_amd64.deb 00\ndocker.io_29.1.0-1_amd64.deb 00\n")
     assert major_version("28") == "29"
+
+
+def test_a_point_release_of_stable_is_taken(debian: list[Package]) -> None:
+    debian[0] = Package("docker.io", "docker.io_26.1.5-9+deb13u9_amd64.deb", "00")
+    with pytest.raises(TestbedError, match=r"downloading 26\.1\.5-9\+deb13u9"):
+        fetch("26")
+
+
+@pytest.mark.skipif(bool(os.environ.get("TESTBED_ENGINE")), reason="a run with a chosen engine may use any release")
+def test_a_test_that_is_no_soak_gets_nothing_of_sid_even_from_the_cache(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("RAFTSWARM_CACHE", str(tmp_path))
+    for cached in (tmp_path / "engines/28/packages", tmp_path / "haproxy/sid/haproxy"):
+        cached.parent.mkdir(parents=True)
+        cached.touch()
+    with pytest.raises(AssertionError, match="sid changes every day"):
+        fetched("28")
+    with pytest.raises(AssertionError, match="sid changes every day"):
+        haproxy.program("sid")
 
 
 def test_a_version_that_is_not_there_is_refused_with_those_that_are() -> None:

@@ -26,14 +26,13 @@ from testbed.host import Host
 from testbed.images.catalogue import load
 from testbed.images.random_layers import make_image
 from testbed.registry import Registry
-from tests.engines import OTHERS, fetched
+from tests.engines import EACH_OTHER, fetched
 
 DISK_BYTES = 2**31
-OLDER, NEWER = OTHERS
 Content = tuple[bytes, dict[str, bytes]]
 
 
-@pytest.fixture(scope="module", params=[pytest.param(OLDER, marks=pytest.mark.soak), NEWER])
+@pytest.fixture(scope="module", params=EACH_OTHER)
 def host(request: pytest.FixtureRequest) -> Iterator[Host]:
     with Testbed(f"cs{os.getpid()}") as bed:
         (host,) = bed.up(1, images=[], engine=fetched(request.param))

@@ -22,12 +22,12 @@ from swarm_worker.tasks.runtime import CreateOrder, RefusedError, UnavailableErr
 
 from testbed.cluster import Testbed
 from testbed.host import Host
-from tests.engines import OTHERS, fetched
+from tests.engines import EACH_OTHER, fetched
 
 IMAGE = "busybox:local"
 
 
-@pytest.fixture(scope="module", params=["installed", *OTHERS])
+@pytest.fixture(scope="module", params=["installed", *EACH_OTHER])
 def host(request: pytest.FixtureRequest) -> Iterator[Host]:
     engine = None if request.param == "installed" else fetched(request.param)
     with Testbed(f"wv{os.getpid()}") as bed:

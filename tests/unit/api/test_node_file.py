@@ -16,7 +16,11 @@ from tests.unit.mangled import EXAMPLES, damaged
 NODE = NodeFile("n1", "c1", "swarm-manager", "10.0.0.1:2377", "0.0.0.0:2377", ("10.0.0.1:2377", "10.0.0.2:2377"))
 SAVED = json.dumps(asdict(NODE), indent=1).encode()
 
-fuzz = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+fuzz = settings(
+    max_examples=EXAMPLES,
+    deadline=None,
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
 
 
 def write(folder: Path, document: Any) -> None:

@@ -22,7 +22,9 @@ UNLOCK_KEY = b"k" * 32
 JOURNAL = "journal-0000000000000001"
 ENTRIES = 12
 
-fuzz = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.data_too_large])
+fuzz = settings(
+    max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.data_too_large, HealthCheck.too_slow]
+)
 
 
 class Machine:
