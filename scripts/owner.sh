@@ -6,3 +6,11 @@ if [ "$EUID" = 0 ] && [ ! -O "$(dirname "${BASH_SOURCE[0]}")/.." ]; then
     export PYTEST_ADDOPTS="-o 'cache_dir=$root_caches/pytest' ${PYTEST_ADDOPTS:-}"
     export GIT_OPTIONAL_LOCKS=0 # `git status` would write the index
 fi
+
+# Gives what root has built in the clone, which must be the working folder, to the clone's owner.
+return_built_files() {
+    [ "$EUID" = 0 ] && [ ! -O . ] || return 0
+    find . -regextype posix-extended -type d \
+        -regex '\./(\.venv|dist|\.hypothesis|\.[a-z_]+_cache)|.*/(__pycache__|node_modules|src/gen|http/page)' \
+        -prune -exec chown -hR --from=root --reference=. {} +
+}
