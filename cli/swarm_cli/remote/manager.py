@@ -22,7 +22,7 @@ from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import MachineError, NotReadyError
 from swarm_cli.remote.machine import Machine
-from swarm_cli.remote.ssh import BEGIN, in_background
+from swarm_cli.remote.ssh import in_background, skip_greeting
 
 _Answer = TypeVar("_Answer")
 _BUDGET_S = 20.0
@@ -97,9 +97,7 @@ class RemoteManager:
         with contextlib.suppress(OSError, MachineError):  # the command is over
             while True:
                 relay = self.machine.connection.start(f"exec python3 -I -S -c {shlex.quote(_RELAY)} 2>/dev/null")
-                output = cast("BufferedReader", relay.stdout)
-                while (line := output.readline(_CHUNK_BYTES)) and not line.endswith(BEGIN):
-                    continue
+                skip_greeting(cast("BufferedReader", relay.stdout))
                 caller, first = _next_caller(listener)
                 in_background(_to_manager, caller, first, relay)
                 in_background(_from_manager, caller, relay)

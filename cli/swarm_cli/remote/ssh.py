@@ -41,6 +41,7 @@ _DEFAULTS = {
 #: What csh or fish would not leave alone between single quotes, as `printf %b` takes it.
 _ESCAPES = str.maketrans({"\n": r"\n", "!": r"\0041", "'": r"\0047", "\\": r"\0134"})
 _POSIX_SHELLS = ("", "sh", "ash", "bash", "dash", "ksh", "zsh")
+_WRONG_PASSWORD = re.compile("incorrect password|Authentication failed")  # of sudo, and of sudo-rs
 _SSH_FAILED = 255
 _TIMEOUT_S = 120.0
 _CHUNK_BYTES, _KEPT_CHUNKS = 4096, 64
@@ -153,7 +154,7 @@ class Connection:
             return
         if password is None and re.search("(password|authentication) is required", found.err):
             raise LoginError("sudo needs a password; run this on a terminal, or give it with --sudo-password-stdin.")
-        if "incorrect password" in found.err:
+        if _WRONG_PASSWORD.search(found.err):
             raise LoginError("sudo refuses the password; check it, or log in as root.")
         raise MachineError(f"sudo fails ({last_line(found.err)}); log in as root, or as a user who may use sudo.")
 
@@ -209,11 +210,19 @@ class Connection:
     def _ssh(self, *flags: str) -> list[str]:
         return ["ssh", *(f"-o{name}={value}" for name, value in self._options.items()), *flags, "--", self.destination]
 
-    @staticmethod
-    def _wait(process: "subprocess.Popen[bytes]", data: bytes, timeout_s: float) -> Output:
+    def _wait(self, process: "subprocess.Popen[bytes]", data: bytes, timeout_s: float) -> Output:
         out, err = deque[bytes](maxlen=_KEPT_CHUNKS), deque[bytes](maxlen=_KEPT_CHUNKS)
-        in_background(_send, process.stdin, data)
-        readers = in_background(_receive, process.stdout, out), in_background(_receive, process.stderr, err)
+
+        def converse() -> None:
+            assert process.stdout is not None
+            # Some versions of sudo-rs read more than the password. Without data, the input ends at once, so that sudo
+            # does not wait for a second try.
+            if self._password_line and data:
+                skip_greeting(process.stdout)
+            in_background(_send, process.stdin, data)
+            _receive(process.stdout, out)
+
+        readers = in_background(converse), in_background(_receive, process.stderr, err)
         try:
             code = process.wait(timeout_s)
         except subprocess.TimeoutExpired:
@@ -223,6 +232,12 @@ class Connection:
             reader.join(timeout_s)
         after_greeting = b"".join(out).split(BEGIN, 1)[-1]
         return Output(code, after_greeting.decode(errors="replace"), b"".join(err).decode(errors="replace"))
+
+
+def skip_greeting(output: IO[bytes]) -> None:
+    """Read until a script that was started has begun, or has failed to."""
+    while (line := output.readline(_CHUNK_BYTES)) and not line.endswith(BEGIN):
+        continue
 
 
 def in_background(work: Callable[..., None], *arguments: object) -> threading.Thread:
