@@ -298,6 +298,8 @@ def _unexpected(error: Exception) -> int:
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
         return _fail(f"{error.filename or 'A file'} cannot be written: {error.strerror}.", EXIT_FAILED)
     text = " ".join(str(error).split())
+    if sys.platform == "win32":  # its Python lacks modules, signals and sockets that most commands use
+        return _fail(f"This command does not work on Windows ({text}); install and run swarm-cli in WSL.", EXIT_FAILED)
     return _fail(
         f"Unexpected {type(error).__name__}: {text or 'no details'}. This is a bug; SWARM_DEBUG=1 shows where.",
         EXIT_FAILED,
