@@ -1,14 +1,21 @@
 """The command `scripts/package`."""
 
 import argparse
+import functools
 import os
+import platform
 import sys
 import tempfile
 from pathlib import Path
 
-from distribution import deb, image
-from distribution.environment import PROCESSORS, Wheel
+from swarm_cli.main import cli
+from swarm_cli.packaging import deb
+from swarm_cli.packaging.environment import PROCESSORS
+from swarm_cli.packaging.programs import BuildError
+
+from distribution import image
 from distribution.page import PageError
+from distribution.wheel import Wheel
 from testbed.errors import TestbedError
 from testbed.layout import CHECKOUT
 from testbed.process import run
@@ -20,7 +27,7 @@ Builds what people install (docs/start/install.md), and prints the files' names.
   deb     one package for Debian 12 and 13 and Ubuntu 24.04 and 26.04, with all Python packages in it
   image   a container image, for `docker load`
 """
-_BUILDERS = {"deb": deb.build, "image": image.build}
+_BUILDERS = {"deb": functools.partial(deb.build, cli=cli), "image": image.build}
 _KINDS = ("wheel", *_BUILDERS)
 
 
@@ -28,11 +35,12 @@ def main() -> None:
     options = _options()
     os.umask(0o022)
     options.output.mkdir(parents=True, exist_ok=True)
-    architecture = options.arch or run(["dpkg", "--print-architecture"]).stdout.strip()
+    architecture = options.arch or ("arm64" if platform.machine() == PROCESSORS["arm64"] else "amd64")
     with tempfile.TemporaryDirectory() as work:
         wheel = Wheel.build(options.source.absolute(), Path(work))
+        installation = wheel.installation
         for kind in dict.fromkeys(options.kinds or _KINDS):
-            file = wheel.file if kind == "wheel" else _BUILDERS[kind](wheel, architecture, Path(work, kind))
+            file = wheel.file if kind == "wheel" else _BUILDERS[kind](installation, architecture, Path(work, kind))
             run(["cp", file, options.output])
             print(options.output / file.name, flush=True)
 
@@ -53,5 +61,5 @@ def _options() -> argparse.Namespace:
 
 try:
     main()
-except (PageError, TestbedError, OSError) as error:
+except (BuildError, PageError, TestbedError, OSError) as error:
     sys.exit(f"package: {error}")

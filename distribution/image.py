@@ -6,9 +6,10 @@ from pathlib import Path
 
 from swarm_api.defaults import STATE_DIR
 from swarm_api.files.machine_files import ROOT_VARIABLE
+from swarm_cli.packaging import deb, environment
+from swarm_cli.packaging.environment import PROCESSORS, link, write
+from swarm_cli.packaging.installation import Installation
 
-from distribution import deb, environment
-from distribution.environment import Wheel, link, write
 from testbed.images import archive
 from testbed.layout import SYSTEM_PATH
 from testbed.process import run
@@ -37,19 +38,20 @@ _LEFT_OUT = re.compile(
 _ENTRYPOINT = "usr/lib/raftswarm/bin/entrypoint"
 
 
-def build(wheel: Wheel, architecture: str, work: Path) -> Path:
+def build(installation: Installation, architecture: str, work: Path) -> Path:
     """Build the image in the new folder `work`, and return its archive. Its tags are the version and `latest`."""
     work.mkdir()
+    version = installation.version
     debian = _debian_layer(architecture, work)
-    files = [debian, _own_layer(wheel, architecture, work, _authorities(debian))]
+    files = [debian, _own_layer(installation, architecture, work, _authorities(debian))]
     layers = {archive.file_digest(file): file for file in files}
     config = {
         "Entrypoint": [f"/{_ENTRYPOINT}"],
         "Env": [f"PATH={SYSTEM_PATH}", "LANG=C.UTF-8", f"{ROOT_VARIABLE}=/proc/1/root", f"XDG_CONFIG_HOME={STATE_DIR}"],
-        "Labels": {"org.opencontainers.image.title": "Raftswarm", "org.opencontainers.image.version": wheel.version},
+        "Labels": {"org.opencontainers.image.title": "Raftswarm", "org.opencontainers.image.version": version},
     }
-    tags = [archive.image(f"raftswarm:{tag}", config, list(layers), architecture) for tag in (wheel.version, "latest")]
-    file = work / f"raftswarm_{wheel.version}_{architecture}.image.tar"
+    tags = [archive.image(f"raftswarm:{tag}", config, list(layers), architecture) for tag in (version, "latest")]
+    file = work / f"raftswarm_{version}_{architecture}.image.tar"
     archive.write_archive(file, tags, layers)
     run(["gzip", "--no-name", file], timeout_s=600)
     return file.with_suffix(".tar.gz")
@@ -73,9 +75,10 @@ def _authorities(debian_layer: Path) -> str:
         return "".join(file.read().decode() for file in files if file)
 
 
-def _own_layer(wheel: Wheel, architecture: str, work: Path, authorities: str) -> Path:
+def _own_layer(installation: Installation, architecture: str, work: Path, authorities: str) -> Path:
     root, file = work / "root", work / "raftswarm.tar"
-    environment.install(wheel, architecture, [_PYTHON], root)
+    environment.install(installation, architecture, [_PYTHON], root)
+    run([f"{PROCESSORS[architecture]}-linux-gnu-strip", "--strip-unneeded", *root.rglob("*.so")])  # a fifth less
     write(root / _ENTRYPOINT, Path(__file__).with_name("entrypoint").read_text(), 0o755)
     write(root / "usr/lib/raftswarm/machine/swarm-cli", Path(__file__).with_name("swarm-cli").read_text(), 0o755)
     # Bytecode would add a quarter to the image. It is made at the first start, and shared with swarm-cli's containers.

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from swarm_api.control_pb2 import CreateServiceRequest, ListRequest
 from swarm_api.releases import VERSION
+from swarm_cli.packaging.deb import DEPENDS
 
-from distribution.deb import DEPENDS
 from testbed import arm64
 from testbed.layout import CHECKOUT
 from testbed.process import run

@@ -21,5 +21,5 @@ MOUNT = "mount -n -t tmpfs none /var/lib/raftswarm/backups; touch /var/lib/rafts
 )
 def test_purge_spares(before: str, kept: str) -> None:
     script = f'{PREPARE}{before} sh "$0" purge\nfind /run /var/lib -type f -printf %f'
-    command = ["unshare", "--mount", "sh", "-ec", script, str(CHECKOUT / "distribution/debian/postrm")]
+    command = ["unshare", "--mount", "sh", "-ec", script, str(CHECKOUT / "cli/swarm_cli/packaging/debian/postrm")]
     assert subprocess.check_output(command, text=True) == kept

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 from hatchling.builders.sdist import SdistBuilder
 from hatchling.builders.wheel import WheelBuilder
+from swarm_cli.packaging.environment import write
 
 from distribution import page
-from distribution.environment import Wheel, write
+from distribution.wheel import Wheel
 from testbed.layout import CHECKOUT
 
 NPM = """#!/bin/sh -e

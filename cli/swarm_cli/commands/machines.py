@@ -24,13 +24,14 @@ from swarm_cli.flags.param_type import SECONDS, Number, ParamType
 from swarm_cli.local import contexts
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.password import read_password
+from swarm_cli.packaging.installation import Installation
 from swarm_cli.remote.addresses import GivenAddress, addresses_by_machine, parse_address
 from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.own_context import context_commands, write_context
-from swarm_cli.remote.packages import Package, find_packages
+from swarm_cli.remote.packages import Package, find_packages, with_own_packages
 from swarm_cli.remote.plan import Plan
 from swarm_cli.remote.probes import PROBES, measure
 from swarm_cli.remote.reboot import RollingReboot
@@ -68,7 +69,7 @@ _package_option = click.option(
     multiple=True,
     type=click.Path(exists=True, path_type=Path),
     help="Debian package of Raftswarm, or a folder of packages; repeatable. Default: this folder, dist/, and the last "
-    "used location.",
+    "used location; else swarm-cli builds one of its own version.",
 )
 _timeout_option = click.option(
     "--timeout",
@@ -320,9 +321,9 @@ def upgrade(
 ) -> None:
     """Install another version of Raftswarm, over ssh.
 
-    Installs the newest package on all machines, or on the named ones, one at a time: followers, the leader, then
-    workers. Containers keep running. The command stops if a node does not become ready; run it again to continue, or
-    with the old package to roll back.
+    Installs the newest package here, or else the version of this swarm-cli, on all machines or on the named ones, one
+    at a time: followers, the leader, then workers. Containers keep running. The command stops if a node does not become
+    ready; run it again to continue, or with the old package to roll back.
     """
     inventory = _inventory()
     if not (packages := _packages(inventory, paths)):
@@ -435,7 +436,10 @@ def _packages(inventory: Inventory, paths: Sequence[Path]) -> list[Package]:
     """The packages to choose from; the inventory notes where they are."""
     packages = find_packages(paths, inventory.package_folders)
     inventory.package_folders = sorted({str(one.path.absolute().parent) for one in packages})
-    return packages
+    installation = Installation.find()
+    if paths or installation is None:
+        return packages
+    return with_own_packages(packages, installation, click.get_current_context().find_root().command)
 
 
 def _settings(

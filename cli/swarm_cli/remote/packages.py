@@ -9,13 +9,19 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+import click
 from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.releases import Release, node_refusal
 
 from swarm_cli.errors import InputError, MachineError
+from swarm_cli.packaging import cache
+from swarm_cli.packaging.deb import PYTHONS
+from swarm_cli.packaging.environment import PROCESSORS
+from swarm_cli.packaging.installation import Installation
 from swarm_cli.remote.machine import APT_IS_LOCKED, APT_WAIT_S, CHANGE_TIMEOUT_S, Machine, explain
 from swarm_cli.remote.plan import Say, Step, script_step
 from swarm_cli.remote.python_versions import supported_pythons
+from swarm_cli.render.output import warn
 
 _FILE_NAME = re.compile(r"raftswarm_(?P<version>[0-9][0-9A-Za-z.+~-]*)_(?P<architecture>[a-z0-9]+)\.deb")
 _COPY = "/var/cache/raftswarm.deb"
@@ -48,7 +54,7 @@ _FOR_BUILDS = "git xz-utils"  # the engine runs them for a context that is a URL
 _FOR_ENGINE = f"ca-certificates {_FOR_BUILDS} $(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor)"
 _DOCKER_IO = f"docker.io $(offered docker-cli {_FOR_ENGINE})"
 _DOCKER_CE = f"docker-ce $(offered {_FOR_ENGINE})"
-# What our package recommends: distribution/debian/control.
+# What our package recommends: packaging/debian/control.
 _RECOMMENDED = f"$(offered wireguard-tools {_FOR_BUILDS})"
 # `enable` has systemd read all units three times, even if there is nothing to do.
 _START_ENGINE = "systemctl is-enabled --quiet docker || systemctl enable docker\nsystemctl start docker"
@@ -72,6 +78,46 @@ class Package:
         if not data.startswith(b"!<arch>\n"):
             raise InputError(f"{self.path} is not a Debian package; build one with 'scripts/package deb'.")
         return data
+
+    @property
+    def pythons(self) -> tuple[str, ...]:
+        """The versions of Python that it runs on, oldest first; none if it does not tell."""
+        return supported_pythons(self.content)
+
+    @property
+    def title(self) -> str:
+        """What a plan calls it."""
+        return str(self.path)
+
+
+@dataclass(frozen=True)
+class OwnPackage(Package):
+    """The package of this client. It is built only when a machine needs its content."""
+
+    installation: Installation
+    cli: click.Command
+
+    @cached_property
+    def content(self) -> bytes:
+        cache.provide(self.installation, self.architecture, self.cli)
+        return super().content
+
+    @property
+    def pythons(self) -> tuple[str, ...]:
+        return PYTHONS
+
+    @property
+    def title(self) -> str:
+        return self.path.name
+
+
+def with_own_packages(found: Sequence[Package], installation: Installation, cli: click.Command) -> list[Package]:
+    """Return the packages that were found, which are preferred, and then this client's own for each processor."""
+    version = installation.version
+    if found and version_order(found[0].version) < version_order(version):
+        warn(f"{found[0].path} is older than this swarm-cli; move it away if you want to install {version}.")
+    own = [OwnPackage(cache.file_of(installation, name), version, name, installation, cli) for name in PROCESSORS]
+    return [*found, *own]
 
 
 def version_order(version: str) -> tuple[list[int], bool, str]:
@@ -111,14 +157,19 @@ def package_for(machine: Machine, packages: Sequence[Package]) -> Package:
         if package.architecture == architecture:
             _check_python(machine.facts.python, package)
             return package
+    if architecture not in PROCESSORS:
+        raise MachineError(
+            f"Its system is for {architecture}, and Raftswarm needs {' or '.join(PROCESSORS)}; install such a 64-bit "
+            "system on it, or leave it out."
+        )
     raise MachineError(
         f"There is no package for it here (raftswarm_VERSION_{architecture}.deb); build one with 'scripts/package "
-        "deb', and name it with --package."
+        f"deb --arch {architecture}', and name it with --package."
     )
 
 
 def _check_python(python: str, package: Package) -> None:
-    supported = supported_pythons(package.content) if python else ()
+    supported = package.pythons if python else ()
     if supported and python not in supported:
         is_old = version_order(python) < version_order(supported[0])
         remedy = "upgrade its system" if is_old else "name a newer package with --package"
@@ -192,7 +243,7 @@ def _copy(machine: Machine, package: Package) -> Step:
             raise explain(done.out + done.err)
 
     return Step(
-        f"copy {package.path}",
+        f"copy {package.title}",
         run,
         f"{machine.connection.shown(script, has_input=True)} <{shlex.quote(str(package.path))}",
     )

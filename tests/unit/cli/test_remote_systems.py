@@ -9,12 +9,11 @@ from pathlib import Path
 
 import pytest
 from swarm_cli.errors import MachineError
+from swarm_cli.packaging import archive, deb
 from swarm_cli.remote.machine import Facts, Machine, explain
 from swarm_cli.remote.packages import Package, install, provision
 from swarm_cli.remote.python_versions import supported_pythons
 
-from distribution import deb
-from distribution.environment import Wheel
 from tests.programs import needs
 from tests.unit.cli.conftest import Program
 
@@ -43,9 +42,9 @@ def machine(program: Program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
 def package(tmp_path: Path) -> Package:
     """Our package, without its programs."""
     root, file = tmp_path / "root", tmp_path / "raftswarm_1.0.0_amd64.deb"
-    deb.add_control(Wheel(Path("raftswarm-1.0.0-py3-none-any.whl"), tmp_path), "amd64", root)
+    deb.add_control("1.0.0", "amd64", root)
     (root / "DEBIAN").chmod(0o755)
-    deb.pack(root, file)
+    archive.pack(root, file)
     return Package(file, "1.0.0", "amd64")
 
 

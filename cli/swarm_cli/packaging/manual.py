@@ -2,16 +2,18 @@
 
 import gzip
 import re
-import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import click
-from swarm_cli.main import cli
 
-from testbed.process import run
+from swarm_cli.packaging.programs import run_python
 
-_DAEMONS = {"swarm-worker": "the daemon of a Raftswarm node", "swarm-manager": "a manager of a Raftswarm cluster"}
+#: The summary of each, and code that prints its help without importing what only Linux has.
+_DAEMONS = {
+    "swarm-worker": ("the daemon of a Raftswarm node", "from swarm_worker.config import parse; parse(['--help'])"),
+    "swarm-manager": ("a manager of a Raftswarm cluster", "from swarm_manager.main import main; main(['--help'])"),
+}
 
 
 class _Roff(click.HelpFormatter):
@@ -37,7 +39,7 @@ class _Roff(click.HelpFormatter):
             self.write(f".TP\n\\fB{breakable}\\fR\n{_escaped(meaning)}\n")
 
 
-def write_all(folder: Path, version: str) -> None:
+def write_all(cli: click.Command, folder: Path, version: str) -> None:
     """Write all pages, compressed, into `man1` and `man8` below this folder."""
     for context in _commands(click.Context(cli, info_name="swarm-cli", **cli.context_settings)):
         roff = _Roff(width=1000)  # no summary is cut short
@@ -45,8 +47,8 @@ def write_all(folder: Path, version: str) -> None:
         related = f"{_name(context.parent)} (1)" if context.parent else "swarm-worker (8)"
         body = f"{roff.getvalue()}.SH SEE ALSO\n.BR {_escaped(related)}"
         _write(folder, _name(context), 1, context.command.get_short_help_str(1000), body, version)
-    for program, summary in _DAEMONS.items():
-        said = run([Path(sys.executable).with_name(program), "--help"]).stdout
+    for program, (summary, print_help) in _DAEMONS.items():
+        said = run_python("-c", print_help)
         _write(folder, program, 8, summary, f".SH DESCRIPTION\n{_verbatim(said)}", version)
 
 

@@ -5,12 +5,13 @@ import shutil
 import sys
 from pathlib import Path
 
-from swarm_cli.local.unit import PACKAGED_FILE, unit_text
+import click
 
-from distribution import environment, manual
-from distribution.environment import OLDEST_LIBC, Wheel, write
-from testbed.layout import CHECKOUT
-from testbed.process import run
+from swarm_cli.local.unit import PACKAGED_FILE, unit_text
+from swarm_cli.packaging import archive, environment, manual
+from swarm_cli.packaging.environment import OLDEST_LIBC, write
+from swarm_cli.packaging.installation import Installation
+from swarm_cli.packaging.programs import run_python
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")  # of Debian 12, Ubuntu 24.04, Debian 13 and Ubuntu 26.04
 _FOR_BACKUPS = ("restic", "openssh-client", "ca-certificates")
@@ -24,54 +25,53 @@ _COMPLETIONS = {
 }
 
 
-def build(wheel: Wheel, architecture: str, work: Path) -> Path:
-    """Build the package in the new folder `work`, and return its file."""
+def file_name(version: str, architecture: str) -> str:
+    """Return the name that Debian would give the package."""
+    return f"raftswarm_{version}_{architecture}.deb"
+
+
+def build(installation: Installation, architecture: str, work: Path, cli: click.Command) -> Path:
+    """Build the package in the folder `work`, with the man pages of `cli`. Return its file, or raise BuildError."""
     root = work / "root"
-    environment.install(wheel, architecture, PYTHONS, root)
+    environment.install(installation, architecture, PYTHONS, root)
     _add_bytecode(root)
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())
-    _add_help(wheel, root / "usr/share")
-    add_control(wheel, architecture, root)
-    file = work / f"raftswarm_{wheel.version}_{architecture}.deb"
-    pack(root, file)
+    _add_help(installation, cli, root / "usr/share")
+    add_control(installation.version, architecture, root)
+    file = work / file_name(installation.version, architecture)
+    archive.pack(root, file)
     return file
-
-
-def pack(root: Path, file: Path) -> None:
-    """Make the archive. Its control file gets gzip, so that `cluster up` can read which Pythons it needs."""
-    options = ("--root-owner-group", "-Zzstd", "-z9", "--no-uniform-compression")
-    run(["dpkg-deb", *options, "--build", root, file], timeout_s=600)
 
 
 def _add_bytecode(root: Path) -> None:
     """For the Python that builds the package, on any processor. With another one, the installation compiles."""
     packages = environment.site_packages(root, PYTHONS[0])
     options = ("-q", "-j0", "-x", _NOT_COMPILED, "-s", root, "-p", "/")
-    run([sys.executable, "-I", "-m", "compileall", *options, packages], timeout_s=600)
+    run_python("-I", "-m", "compileall", *options, packages)
 
 
-def _add_help(wheel: Wheel, share: Path) -> None:
+def _add_help(installation: Installation, cli: click.Command, share: Path) -> None:
     for shell, name in _COMPLETIONS.items():
-        write(share / name, run([Path(sys.executable).with_name("swarm-cli"), "completion", shell]).stdout)
-    manual.write_all(share / "man", wheel.version)
+        write(share / name, run_python("-c", "from swarm_cli.main import main; main()", "completion", shell))
+    manual.write_all(cli, share / "man", installation.version)
     doc = share / "doc/raftswarm"
     for name, source in (("README.md", "README.md"), ("CHANGELOG.md", "CHANGELOG.md"), ("copyright", "LICENSE")):
-        write(doc / name, (CHECKOUT / source).read_text())
+        write(doc / name, (installation.documents / source).read_text("utf-8"))
+    generated = shutil.ignore_patterns("__pycache__", "node_modules")
     for name in ("docs", "examples"):
-        shutil.copytree(CHECKOUT / name, doc / name, ignore=shutil.ignore_patterns("__pycache__", "node_modules"))
-    run(["chmod", "-R", "u=rwX,go=rX", doc])
+        shutil.copytree(installation.documents / name, doc / name, ignore=generated, copy_function=shutil.copy)
 
 
-def add_control(wheel: Wheel, architecture: str, root: Path) -> None:
+def add_control(version: str, architecture: str, root: Path) -> None:
     """Write what dpkg needs to know about the files below `root`."""
     files = sorted(file for file in root.rglob("*") if file.is_file() and not file.is_symlink())
-    sums = (f"{hashlib.md5(file.read_bytes()).hexdigest()}  {file.relative_to(root)}\n" for file in files)
+    sums = (f"{_md5(file)}  {file.relative_to(root)}\n" for file in files)
     write(root / "DEBIAN/md5sums", "".join(sums))
     too_new = f"3.{int(PYTHONS[-1].partition('.')[2]) + 1}"
     depends = [f"python3 (>= {PYTHONS[0]})", f"python3 (<< {too_new})", f"libc6 (>= {OLDEST_LIBC})", *DEPENDS]
     fields = {
-        "version": wheel.version,
+        "version": version,
         "architecture": architecture,
         "size_kib": sum(file.stat().st_size for file in files) // 1024,
         "depends": ", ".join(depends),
@@ -80,3 +80,7 @@ def add_control(wheel: Wheel, architecture: str, root: Path) -> None:
     for script in ("postinst", "prerm", "postrm"):
         text = (_FILES / script).read_text().replace("@NOT_COMPILED@", _NOT_COMPILED)
         write(root / "DEBIAN" / script, text.replace("@CACHE_TAG@", sys.implementation.cache_tag), 0o755)
+
+
+def _md5(file: Path) -> str:
+    return hashlib.md5(file.read_bytes(), usedforsecurity=False).hexdigest()
