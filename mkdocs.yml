@@ -13,6 +13,7 @@ nav:
   - Start:
       - index.md
       - overview.md
+      - start/demo.md
       - start/install.md
       - start/tutorial.md
       - start/machines.md
