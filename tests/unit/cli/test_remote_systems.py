@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from swarm_cli.errors import MachineError
+from swarm_cli.errors import LoginError, MachineError
 from swarm_cli.packaging import archive, deb
 from swarm_cli.remote.machine import Facts, Machine, explain
 from swarm_cli.remote.packages import Package, install, provision
@@ -65,6 +65,18 @@ def test_a_script_passes_any_login_shell(shell: str, machine: Machine, monkeypat
     assert (printed.returncode, printed.stdout.decode()) == (3, text)
     machine.survey()
     assert machine.facts.identity
+
+
+def test_sudo_rs_may_refuse_a_password_and_read_past_the_right_one(machine: Machine, program: Program) -> None:
+    program("id", "echo 1000")
+    reads_ahead = "/bin/sleep 0.2; typed=$(dd bs=64K count=1 status=none | head -n 1)"
+    refuses = "echo 'sudo-rs: Authentication failed, try again.' >&2; cat; exit 1"
+    program("sudo", f'{reads_ahead}; [ "$typed" = right ] || {{ {refuses}; }}; shift 4; exec "$@"')
+    machine.connection.log_in()
+    with pytest.raises(LoginError, match="refuses the password"):
+        machine.connection.become_root("typo")
+    machine.connection.become_root("right")
+    assert machine.connection.run("cat", b"a token").out == "a token"
 
 
 def test_apt_is_asked_again_until_its_lists_are_free(machine: Machine, program: Program, tmp_path: Path) -> None:
