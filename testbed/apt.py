@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from testbed import stable
 from testbed.errors import TestbedError
 from testbed.process import run
 
@@ -33,6 +34,7 @@ class Apt:
     """apt for another release of Debian, with lists and packages in a folder of its own."""
 
     def __init__(self, folder: Path, release: str) -> None:
+        stable.check_release(release)
         self._folder = folder
         (folder / "lists" / "partial").mkdir(parents=True, exist_ok=True)
         (folder / "status").touch()
