@@ -2,7 +2,6 @@
 
 import itertools
 import socket
-import time
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
@@ -20,6 +19,7 @@ from swarm_manager.rpc.status import StatusError
 
 from tests.ports import free_port
 from tests.unit.api.conftest import Authority, Start
+from tests.unit.client_clock import ClientClock
 from tests.unit.served_cluster import ServedCluster, Server
 
 pytestmark = pytest.mark.long
@@ -85,14 +85,17 @@ def test_a_write_whose_answer_was_lost_is_answered_again_and_not_done_again(star
     connection.close()
 
 
-def test_no_quorum_ends_within_the_budget_and_says_what_the_manager_said(start: Start, endpoints: Endpoints) -> None:
+def test_no_quorum_ends_within_the_budget_and_says_what_the_manager_said(
+    start: Start, endpoints: Endpoints, monkeypatch: pytest.MonkeyPatch
+) -> None:
     manager = start()
     manager.cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "2 of 3 managers are missing.")] * 1000
     connection = ManagerConnection(endpoints(manager.address), budget_s=2)
-    began = time.monotonic()
+    clock = ClientClock()
+    monkeypatch.setattr("swarm_api.client.channel.time", clock)
     with pytest.raises(errors.NoManagerError, match="says: 2 of 3 managers are missing; check with 'swarm-cli info'"):
         list_nodes(connection)
-    assert time.monotonic() - began < 5
+    assert 1 < round(clock.slept_s, 3) <= 2
     connection.close()
 
 

@@ -6,7 +6,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,6 +17,7 @@ from swarm_cli import main, session
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli.conftest import Run
+from tests.unit.client_clock import ClientClock
 from tests.unit.served_cluster import ServedCluster
 
 NO_QUORUM = StatusError(grpc.StatusCode.UNAVAILABLE, "There is no quorum: 2 of 3 managers are gone.")
@@ -90,11 +90,12 @@ def test_a_group_without_a_command_prints_its_help(swarm: Run) -> None:
 
 
 @pytest.mark.long
-def test_no_manager_is_3(tmp_path: Path, swarm: Run, cluster: ServedCluster) -> None:
+def test_no_manager_is_3(tmp_path: Path, swarm: Run, cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster.fails_next = [NO_QUORUM] * 10_000
-    began = time.monotonic()
+    clock = ClientClock()
+    monkeypatch.setattr("swarm_api.client.channel.time", clock)
     done = swarm("service", "ls")
-    assert time.monotonic() - began < 10  # the promise is 5 s; a busy machine may start late, never hang
+    assert 0 < clock.slept_s < 5
     assert done.code == 3
     assert "There is no quorum: 2 of 3 managers are gone" in done.err
     assert done.err.count("\n") == 1
