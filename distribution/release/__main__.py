@@ -29,8 +29,8 @@ def main() -> None:
     if options.list:
         print(progress.report(_steps(progress, options.words)), end="")
         return
-    if os.geteuid() != 0:
-        raise ReleaseError("the tests make network namespaces and engines, which needs root: run it with sudo")
+    if obstacle := subprocess.check_output([CHECKOUT / "scripts/setup.d/obstacle"], text=True).strip():
+        raise ReleaseError(f"the hosts of the tests cannot run, because {obstacle}")
     clone.require_unchanged()
     if not options.words:
         clone.require_taggable()

@@ -31,6 +31,7 @@ def environment() -> dict[str, str]:
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(_NOT_INHERITED)}
     return inherited | {
         "PYTEST_ADDOPTS": "-p no:cacheprovider",  # it would write into the clone
+        "PYTHONHASHSEED": "0",
         "PYTHONUNBUFFERED": "1",
         "RAFTSWARM_PROGRAMS_INSTALLED": "1",  # see tests/programs.py
         "TESTBED_FORK": "0",  # every program starts as it does for a user
