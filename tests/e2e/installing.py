@@ -79,3 +79,20 @@ def run_the_example(nodes: Sequence[Node]) -> Swarm:
     nodes[-1].machine.copy_in(CHECKOUT / "examples/rnn")
     assert '"visits"' in nodes[-1].machine.shell(documented("Run the example")).stdout
     return swarm
+
+
+def check_removal(node: Node, *, is_last: bool) -> None:
+    """Leave the cluster, remove Raftswarm, and assert that nothing of it is left."""
+    shell = node.machine.shell
+    if node.form == "package":
+        assert "run 'swarm-cli leave' first" in shell("apt-get remove -y raftswarm 2>&1", check=False).stdout
+    leave, remove = documented(f"Remove the {node.form}").split("\n", 1)
+    shell(f"{leave} --force" if is_last else leave)
+    if node.form == "package":  # nor does a daemon that cannot start leave its unit enabled
+        failed = shell("echo wrong >/etc/raftswarm/raftswarm.toml; swarm-cli init", check=False)
+        assert "raftswarm.toml cannot be read" in failed.stderr
+        assert shell("systemctl is-enabled raftswarm", check=False).stdout == "disabled\n"
+    shell(remove)
+    left = shell("find /etc /usr /opt /run /var/lib -xdev -name '*raftswarm*' -o -name 'swarm-*'", check=False)
+    assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]|raftswarm/[p]roxy'", check=False).stdout) == ("", "")
+    assert node.machine.engine.containers() == []

@@ -1,6 +1,6 @@
 """The package, the wheel and the image on fresh machines with systemd, in one cluster. The tests build on each other.
 
-`scripts/soak install` runs them for each form on each release, and adds what takes longer.
+`scripts/soak install` runs them for each form on each release, and adds what takes longer. CI has test_package.py.
 """
 
 import json
@@ -12,7 +12,7 @@ from testbed.roots import ENGINE_AND_DEPENDENCIES
 from testbed.site import Session, Site
 from testbed.swarm import Swarm
 from tests.e2e.checkup import doctor, failures
-from tests.e2e.installing import Node, documented, run_the_example
+from tests.e2e.installing import Node, check_removal, documented, run_the_example
 from tests.volume_files import described, fill
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]  # the first test may have to make roots, package and image
@@ -219,16 +219,4 @@ def test_an_upgrade_replaces_the_daemon_and_no_container(nodes: list[Node], swar
 
 def test_removal_leaves_nothing(nodes: list[Node], swarm: Swarm) -> None:
     for node in reversed(nodes):
-        shell = node.machine.shell
-        if node.form == "package":
-            assert "run 'swarm-cli leave' first" in shell("apt-get remove -y raftswarm 2>&1", check=False).stdout
-        leave, remove = documented(f"Remove the {node.form}").split("\n", 1)
-        shell(f"{leave} --force" if node is nodes[0] else leave)
-        if node.form == "package":  # nor does a daemon that cannot start leave its unit enabled
-            failed = shell("echo wrong >/etc/raftswarm/raftswarm.toml; swarm-cli init", check=False)
-            assert "raftswarm.toml cannot be read" in failed.stderr
-            assert shell("systemctl is-enabled raftswarm", check=False).stdout == "disabled\n"
-        shell(remove)
-        left = shell("find /etc /usr /opt /run /var/lib -xdev -name '*raftswarm*' -o -name 'swarm-*'", check=False)
-        assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]|raftswarm/[p]roxy'", check=False).stdout) == ("", "")
-        assert node.machine.engine.containers() == []
+        check_removal(node, is_last=node is nodes[0])
