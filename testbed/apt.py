@@ -12,7 +12,7 @@ from testbed.errors import TestbedError
 from testbed.process import run
 
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
-_DEBIAN_TEMPLATE = Path("/usr/share/python-apt/templates/Debian.info")  # Ubuntu has it too
+_TEMPLATES = Path("/usr/share/python-apt/templates")  # the sources of several systems; Ubuntu has them too
 # The machine's proxy applies to us. Its hooks and its choice of a release are meant for its own packages.
 _IGNORED_SETTINGS = ("APT::Update", "APT::Install", "APT::Default-Release", "AptCli::Hooks", "Binary::apt-get")
 
@@ -102,8 +102,8 @@ def debian_source() -> str:
     """Return the address of Debian's packages: this machine's mirror, or Debian's own on another system."""
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"]
     found = [address for address in run(query).stdout.split() if not address.startswith("cdrom:")]
-    if not found and _DEBIAN_TEMPLATE.exists():
-        found = re.findall(r"^BaseURI: (\S+/debian/?)$", _DEBIAN_TEMPLATE.read_text(), re.MULTILINE)
+    for template in _TEMPLATES.glob("[Dd]ebian.info"):
+        found += re.findall(r"^BaseURI: (\S+/debian/?)$", template.read_text(), re.MULTILINE)
     if not found:
         raise TestbedError("this machine knows no source of Debian's packages, for images and roots: run scripts/setup")
     return found[0]
