@@ -5,10 +5,12 @@ It tests the last commit, not the working tree.
 
 import json
 import re
+import shutil
 
 import pytest
+from uv import find_uv_bin
 
-from tests.e2e.installing import documented
+from tests.e2e.installing import documented, load_example_base
 from tests.e2e.newcomer import docker_ce
 from tests.e2e.newcomer.workstation import workstation
 
@@ -35,9 +37,36 @@ def enabled_units(station):
     return {link.name for link in station.root.glob("etc/systemd/system/*.wants/*")}
 
 
+def deploy_on_three_machines(station, testbed, release, folder):
+    """Run the README's second block, and return the example's answer."""
+    install, cluster_up, up = re.findall(r"(?m)^[^#\n]+", documented("Install and run", "README.md"))
+    shutil.copy(find_uv_bin(), station.root / "usr/local/bin")
+    station.run(install)
+
+    machines = testbed.renew_machines([release] * 3)
+    laptop = testbed.add_laptop()
+    shutil.copy(testbed.layout.ssh_key, station.root / "opt/key")
+    station.run("chown admin /opt/key", user="root")
+
+    def reach(places):
+        hosts = "".join(f"Host {name}\nHostName {address}\nPort {port}\n" for name, address, port in places)
+        (station.root / "etc/ssh/ssh_config").write_text(f"IdentityFile /opt/key\n{hosts}")
+
+    # No network here has both PyPI and the machines, so `--print` does the downloads first.
+    reach((machine.name, "127.0.0.1", testbed.forward([machine], 22)) for machine in machines)
+    station.run(f"{cluster_up} --print >/dev/null")
+    reach((machine.name, machine.address, 22) for machine in machines)
+    station.run(cluster_up, network=laptop)
+    load_example_base(machines, folder)
+    station.run(f"cd examples/rnn && {up}", network=laptop)
+    answer = station.run(f"curl -s http://{machines[0].address}:8080/", network=laptop)
+    testbed.down()
+    return answer
+
+
 @pytest.mark.parametrize("has_docker", [False, True], ids=["bare", "docker_ce"])
 @pytest.mark.parametrize("release", ["bookworm", "trixie"])
-def test_the_lines_work_in_their_order_and_harm_nothing(release, has_docker):
+def test_the_lines_work_in_their_order_and_harm_nothing(testbed, tmp_path, release, has_docker):
     demo, tests = documented("Raftswarm", "README.md").splitlines()
     with workstation(release) as station:
         if has_docker:
@@ -52,6 +81,9 @@ def test_the_lines_work_in_their_order_and_harm_nothing(release, has_docker):
         visit = re.search(r".* curl -s http://.*", advice)[0]
         assert json.loads(station.run(visit))["visits"] > 0
         station.run("sudo scripts/demo down")
+        if not has_docker:  # the client uses no engine of its computer
+            answer = deploy_on_three_machines(station, testbed, release, tmp_path)
+            assert json.loads(answer)["visits"] > 0
 
         assert packages_before < packages(station)
         assert enabled_units(station) == units_before
