@@ -30,7 +30,6 @@ def environment() -> dict[str, str]:
     """Return the variables of every step."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(_NOT_INHERITED)}
     return inherited | {
-        "PYTEST_ADDOPTS": "-p no:cacheprovider",  # it would write into the clone
         "PYTHONHASHSEED": "0",
         "PYTHONUNBUFFERED": "1",
         "RAFTSWARM_PROGRAMS_INSTALLED": "1",  # see tests/programs.py
@@ -60,7 +59,7 @@ def slow_tests(checkout: Path) -> Iterator[Step]:
 
     The whole file runs, because such a test may build on the ones before it.
     """
-    pytest = (sys.executable, "-m", "pytest")
+    pytest = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")  # which would write into the clone
     collect = (*pytest, "--collect-only", "-q", "-m", "soak", "tests")
     done = subprocess.run(collect, cwd=checkout, env=environment(), capture_output=True, text=True, check=False)
     listing, _, remarks = done.stdout.partition("\n\n")
