@@ -4,6 +4,7 @@ import ipaddress
 import socket
 
 from swarm_api.addresses import (
+    LOOPBACK,
     AddressError,
     complete_address,
     is_ip,
@@ -13,6 +14,7 @@ from swarm_api.addresses import (
     split_address,
 )
 from swarm_api.defaults import API_PORT
+from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest, RestoreRequest
 
 from swarm_worker.errors import JoinError
@@ -104,6 +106,20 @@ def is_on_this_machine(address: str) -> bool:
         except OSError:
             return False
     return True
+
+
+def dial_address(node: NodeFile, manager_address: str) -> str:
+    """Return where the node connects to a manager.
+
+    Behind NAT it reaches its own manager where that listens: many routers and firewalls let no machine reach itself
+    by its public address.
+    """
+    if manager_address != node.advertise_address or not node.listen_address or is_on_this_machine(manager_address):
+        return manager_address
+    host, port = split_address(node.listen_address)
+    if is_ip(host) and ipaddress.ip_address(host).is_unspecified:
+        host = "::1" if is_ipv6(host) else LOOPBACK
+    return join_address(host, port)
 
 
 def check_advertised(address: str, *, may_be_forwarded: bool, flag: str = "--advertise-address") -> None:

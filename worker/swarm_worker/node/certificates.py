@@ -25,6 +25,7 @@ from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.errors import WorkerError
 from swarm_worker.manager_link.channels import open_channel, reason_of
+from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.identity import NodeIdentity
 
 SPREAD_S = 3.0  # all nodes are asked at once when the CA is replaced, and the managers have other work, too
@@ -130,7 +131,7 @@ class Certificates:
         """The response of the first manager that answers; followers forward to the leader."""
         reasons = []
         for address in self._identity.manager_addresses():
-            channel = open_channel(address, self._identity.credentials)
+            channel = open_channel(dial_address(self._identity.node, address), self._identity.credentials)
             try:
                 return await CaStub(channel).RenewNodeCertificate(request, timeout=TIMEOUT_S)
             except grpc.aio.AioRpcError as error:

@@ -33,7 +33,7 @@ from swarm_worker.errors import CallError, JoinError, StateError
 from swarm_worker.net.families import family_of
 from swarm_worker.net.trace import probes
 from swarm_worker.node import join
-from swarm_worker.node.addresses import complete, complete_addresses
+from swarm_worker.node.addresses import complete, complete_addresses, dial_address
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.preflight import joiner, machine_at
 from swarm_worker.node.storage import NodeStore
@@ -127,8 +127,9 @@ def about_certificate(identity: NodeIdentity, *, is_alone: bool) -> Check:
 
 def _managers(identity: NodeIdentity) -> Findings:
     own, addresses = identity.credentials, identity.manager_addresses()
+    credentials = Credentials(own.ca_pem, own.certificate_pem, own.key_pem)
     for address in addresses:
-        found = probe(Endpoint(address, Credentials(own.ca_pem, own.certificate_pem, own.key_pem)), join.CONNECT_S)
+        found = probe(Endpoint(dial_address(identity.node, address), credentials), join.CONNECT_S)
         if found.outcome is not ProbeOutcome.ANSWERS:
             detail = f" ({found.detail})" if found.detail and found.outcome.is_final else ""
             yield failure(f"The manager at {address} {found.outcome.value}{detail}: run 'swarm-cli doctor' there, too.")

@@ -8,6 +8,7 @@ from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.types_pb2 import PreviewLeaveRequest, PreviewLeaveResponse
 
 from swarm_worker.manager_link.channels import open_channel
+from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.identity import NodeIdentity
 
 _TIMEOUT_S = 3.0
@@ -21,7 +22,7 @@ async def preview_leave(identity: NodeIdentity) -> PreviewLeaveResponse:
 
 
 async def _ask(address: str, identity: NodeIdentity) -> PreviewLeaveResponse | None:
-    async with open_channel(address, identity.credentials) as channel:
+    async with open_channel(dial_address(identity.node, address), identity.credentials) as channel:
         with suppress(grpc.aio.AioRpcError):
             return await DispatcherStub(channel).PreviewLeave(PreviewLeaveRequest(), timeout=_TIMEOUT_S)
     return None

@@ -6,6 +6,7 @@ import grpc
 
 from swarm_worker.errors import NodeStateError
 from swarm_worker.manager_link.channels import leader_named_by, open_channel
+from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.identity import NodeIdentity
 
 TIMEOUT_S = 5.0  # a manager asks the leader before it answers, and gives up after 2 s
@@ -29,7 +30,7 @@ async def _ask(address: str, identity: NodeIdentity) -> str:
     from swarm_api.control_pb2 import GetInfoRequest
     from swarm_api.control_pb2_grpc import ControlStub
 
-    channel = open_channel(address, identity.credentials)
+    channel = open_channel(dial_address(identity.node, address), identity.credentials)
     try:
         info = await ControlStub(channel).GetInfo(GetInfoRequest(stale=True), timeout=TIMEOUT_S)
     except grpc.aio.AioRpcError as error:

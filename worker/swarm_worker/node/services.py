@@ -32,6 +32,7 @@ from swarm_worker.manager_link.docker_view import DockerView
 from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels, call_method
 from swarm_worker.net.reconciler import Network
+from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.certificates import Certificates
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.images import IMAGE_RPCS, Images
@@ -83,13 +84,13 @@ class NodeServices:
         node = identity.node
         runtime, network = engine(config, node)
         self._transfers = Transfers(
-            lambda: identity.credentials, identity.manager_addresses, config.transfer_bytes_per_s
+            lambda: identity.credentials,
+            lambda: [dial_address(identity.node, address) for address in identity.manager_addresses()],
+            config.transfer_bytes_per_s,
         )
         self._images = Images(config, self._transfers, self._open_to_leader, self._describe)
         files = TaskFiles(config.run_dir)
-        self._docker_view = DockerView(
-            files.docker_view, self._leader_first, lambda address: open_tunnel_channel(address, identity.credentials)
-        )
+        self._docker_view = DockerView(files.docker_view, self._leader_first, self._open_tunnel)
         self.agent = Agent(
             runtime,
             network,
@@ -121,7 +122,7 @@ class NodeServices:
             take_requests=lambda: self._traffic.take_points(self.agent.assignments.routes()),
         )
         self._containers: ContainerService | None = None
-        self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
+        self._tunnels = Tunnels(self._open_tunnel, self._answer)
         self._floating = FloatingAddresses(
             self.agent.assignments,
             hook=config.floating_address_hook,
@@ -131,7 +132,9 @@ class NodeServices:
         )
         self.session = Session(
             self.agent,
-            ChannelPool(lambda address: open_session_channel(address, identity.credentials)),
+            ChannelPool(
+                lambda address: open_session_channel(dial_address(identity.node, address), identity.credentials)
+            ),
             tuple(identity.manager_addresses()),
             node_address=node.overlay_address,
             on_managers=self._on_managers,
@@ -268,7 +271,10 @@ class NodeServices:
 
     def _open_to_leader(self) -> grpc.aio.Channel:
         address = self.session.leader or self.identity.manager_addresses()[0]
-        return open_tunnel_channel(address, self.identity.credentials)
+        return self._open_tunnel(address)
+
+    def _open_tunnel(self, address: str) -> grpc.aio.Channel:
+        return open_tunnel_channel(dial_address(self.identity.node, address), self.identity.credentials)
 
     async def _keep_log(self, container_id: str) -> None:
         await self._log_keeper.keep(container_id)
