@@ -53,6 +53,25 @@ def test_a_registry_out_of_reach_takes_few_words(said: str, reason: str) -> None
         registry.resolve(cast("Any", Unreachable()), "reg.example/web", [])
 
 
+@pytest.mark.parametrize(
+    ("said", "username", "remedies"),
+    [
+        ("toomanyrequests: No pulls are left.", "", ["registry login", "--registry-mirror-add"]),
+        ("unexpected status from HEAD request: 429 Too Many Requests", "ann", ["--registry-mirror-add"]),
+        ("manifest for reg.example/web:429 not found", "", []),
+    ],
+)
+def test_a_rate_limit_has_a_remedy(said: str, username: str, remedies: list[str]) -> None:
+    class Limited(EchoedEngine):
+        def inspect_distribution(self, _image: str, auth_config: dict[str, str]) -> None:
+            raise RefusedError(said)
+
+    source = RegistrySource(host="reg.example", username=username)
+    with pytest.raises(RefusedError, match=said) as raised:
+        registry.resolve(cast("Any", Limited()), "reg.example/web", [source])
+    assert [words for words in ("registry login", "--registry-mirror-add") if words in str(raised.value)] == remedies
+
+
 @pytest.mark.parametrize("line", ["none", "one", "the same again and again"])
 def test_a_pull_that_stalls_is_given_up(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     class Engine(BaseHTTPRequestHandler):

@@ -41,6 +41,7 @@ _LONGEST_REASON = 400  # characters; a registry chooses the text
 _LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization failed", "pull access denied")
 # These may also come from a quota or a proxy. A file's "permission denied" is none of them.
 _DENIAL = re.compile(r"(^|: )(denied|forbidden)\b|insufficient_scope|\b403 forbidden|\b(http|status|code):? 403\b")
+_RATE_LIMIT = re.compile(r"\btoomanyrequests:|too many requests|\b(http|status|code):? 429\b")
 
 T = TypeVar("T")
 Auth = dict[str, str]  # empty: no login
@@ -150,6 +151,10 @@ def _reason(source: RegistrySource, text: str) -> str:
     if "dial tcp" in text:  # Go's chain of errors would push the remedy out of a table's column
         why = "DNS lookup failed" if "dial tcp: lookup" in text else text.rpartition(": ")[2]
         return f"{source.host} cannot be reached: {why[:_LONGEST_REASON]}"
+    if _RATE_LIMIT.search(text.lower()):
+        login = "" if source.username else f", run 'swarm-cli registry login {source.host} -u USER',"
+        mirror = "add a mirror with 'swarm-cli cluster update --registry-mirror-add REGISTRY=MIRROR'"
+        return f"{source.host} limits the rate of requests: wait{login} or {mirror} ({text[:_LONGEST_REASON]})"
     is_about_login = any(words in text.lower() for words in _LOGIN_REFUSALS)
     if not is_about_login and not _DENIAL.search(text.lower()):
         return f"{source.host}: {text[:_LONGEST_REASON]}"
