@@ -6,6 +6,7 @@ import os
 import platform
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from swarm_cli.main import cli
@@ -27,7 +28,7 @@ Builds what people install (docs/start/install.md), and prints the files' names.
   deb     one package for Debian 12 and 13 and Ubuntu 24.04 and 26.04, with all Python packages in it
   image   a container image, for `docker load`
 """
-_BUILDERS = {"deb": functools.partial(deb.build, cli=cli), "image": image.build}
+_BUILDERS: dict[str, Callable[..., Path]] = {"deb": functools.partial(deb.build, cli=cli), "image": image.build}
 _KINDS = ("wheel", *_BUILDERS)
 
 

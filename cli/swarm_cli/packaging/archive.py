@@ -47,7 +47,7 @@ def _data(root: Path) -> bytes:
 
 
 def _as_installed(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Give a file to root and let all read it, whoever builds the package and with whatever umask."""
+    """Give a file to root and let all read it, whatever the user and the umask of the build."""
     if entry.name == f"./{CONTROL_FOLDER}":
         return None
     entry.uid = entry.gid = 0
