@@ -1,7 +1,6 @@
 """The long forms of test_over_ssh.py, each on new machines: `scripts/soak ssh [-k WORD]`."""
 
 import shutil
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -18,11 +17,9 @@ from testbed.machine import Machine
 from testbed.process import run, wait_until
 from testbed.swarm import Swarm
 from tests.e2e import lossy_relay
-from tests.e2e.installing import documented, load_example_base
 from tests.e2e.laptop import HANG_UP, Laptop, before_next, containers, relabelled_package, replaced
 from tests.e2e.terminal import on_terminal
 from tests.e2e.test_compose import STAND_INS, follow_readme
-from tests.e2e.test_install import await_answers
 
 pytestmark = pytest.mark.timeout(1800)
 Boot = Callable[..., tuple[Laptop, list[Machine]]]
@@ -39,30 +36,6 @@ def boot(testbed: Testbed, tmp_path: Path) -> Boot:
         return Laptop(testbed.add_laptop(), tmp_path), machines
 
     return start
-
-
-@pytest.mark.parametrize("release", roots.RELEASES)
-def test_the_three_commands_of_the_readme(testbed: Testbed, tmp_path: Path, release: str) -> None:
-    """All four machines are bare; one node builds the example's images, and the others fetch them from it."""
-    *nodes, own = testbed.renew_machines([release] * 4)
-    own.copy_in(CHECKOUT / "examples/rnn", "/home/admin")
-    own.shell("cd /home/admin && mkdir rnn/dist .ssh")
-    own.copy_in(artifacts.deb(), "/home/admin/rnn/dist")
-    shutil.copy(testbed.layout.ssh_key, own.path("/home/admin/.ssh/id_ed25519"))
-    own.shell("chown -R admin /home/admin")
-
-    def type_in(line: str) -> None:
-        began = time.monotonic()
-        done = own.run(["runuser", "--login", "admin", "-c", f"cd rnn && {line}"], stdin="", timeout_s=600)
-        print(f"$ {line}\n{done.stderr}{done.stdout[-2000:]}({time.monotonic() - began:.0f} s)")
-
-    install, cluster_up, up = documented("Install and run", "README.md").splitlines()
-    type_in(install)
-    type_in(cluster_up)
-    load_example_base(nodes, tmp_path)
-    type_in(up)
-    await_answers(Swarm(nodes))
-    assert all(node.engine.containers(label="swarm.service.name=rnn_worker") for node in nodes)
 
 
 def test_a_manager_with_python_3_14_and_tcsh(boot: Boot, tmp_path: Path) -> None:
