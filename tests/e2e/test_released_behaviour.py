@@ -1,29 +1,16 @@
 """Everyday command lines exit and act as they did in each release (tests/released/behaviour)."""
 
-import contextlib
-
 import pytest
 
 from testbed.cluster import Testbed
-from testbed.errors import TestbedError
-from testbed.process import wait_until
 from testbed.swarm import Swarm
 from tests.released.behaviour.outcomes import Outcome, promised
-from tests.released.behaviour.stories import Line, Story, Terminal, new_host, read_stories, start_cluster
+from tests.released.behaviour.stories import Story, Terminal, awaited_effect, new_host, read_stories, start_cluster
 
 
 @pytest.fixture(scope="module")
 def swarm(testbed: Testbed) -> Swarm:
     return start_cluster(new_host(testbed))
-
-
-def awaited_effect(terminal: Terminal, line: Line, wanted: str) -> str:
-    """Return the wanted effect as soon as it shows, or else the one that the line had instead."""
-    if not line.reads_output:
-        with contextlib.suppress(TestbedError):
-            wait_until(lambda: terminal.effect(line) == wanted, line.name, 30, period_s=0.3)
-            return wanted
-    return terminal.effect(line)
 
 
 @pytest.mark.parametrize("story", read_stories(), ids=lambda story: story.name)

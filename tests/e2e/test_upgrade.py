@@ -46,7 +46,7 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    """This release has no new request yet, so the client is told that this is one."""
+    """This release has no new request yet, so the client takes this one for new."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(NEW_FEATURES, NEW_REQUEST.DESCRIPTOR.name, "A new request")
         cluster.client.connection.call(lambda stub: stub.PreviewServiceChange, NEW_REQUEST)

@@ -7,9 +7,23 @@ import pytest
 from swarm_api.releases import Release
 
 from testbed.layout import CHECKOUT
-from tests.released.behaviour.outcomes import differences, promised, recorded
+from tests.released.behaviour.outcomes import Difference, differences, promised, recorded
 from tests.released.behaviour.stories import read_stories
 from tests.released.records import releases_with
+
+LAST_RELEASE_WITH_BREAKS = "0.4.0"
+
+
+def is_justified(difference: Difference) -> bool:
+    """Say whether the entry names a wrong result, or the records show that its break was released already."""
+    if difference.corrected.strip():
+        return True
+    shipped = recorded(LAST_RELEASE_WITH_BREAKS)
+    return all(
+        Release.of(release) < Release.of(LAST_RELEASE_WITH_BREAKS) and recorded(release)[name] != shipped[name]
+        for release in difference.releases
+        for name in difference.lines
+    )
 
 
 @pytest.mark.parametrize("release", releases_with("surface.txt"))
@@ -29,6 +43,18 @@ def test_each_listed_difference_is_one():
         for release in difference.releases:
             for name in difference.lines:
                 assert recorded(release)[name] not in outcomes[name].values(), (release, name)
+
+
+def test_each_new_difference_names_the_wrong_result_that_it_corrects():
+    unjustified = [difference.manual for difference in differences() if not is_justified(difference)]
+    assert not unjustified, "keep the released behaviour, or say in `corrected` what was wrong with it"
+
+
+@pytest.mark.parametrize("release", ["0.3.0", LAST_RELEASE_WITH_BREAKS])
+@pytest.mark.parametrize("corrected", ["", "The list lacked a node."])
+def test_a_new_break_cannot_join_the_released_ones(release, corrected):
+    difference = Difference([release], "`node ls` has changed", ["cluster: swarm-cli node ls"], corrected)
+    assert is_justified(difference) == bool(corrected)
 
 
 def test_the_manual_names_each_difference_once():

@@ -17,15 +17,25 @@ from testbed import releases
 from testbed.cluster import Testbed
 from testbed.host import Host
 from tests.released.behaviour.outcomes import RECORD_FILE, Outcome, recorded
-from tests.released.behaviour.stories import Line, Story, Terminal, new_host, read_stories, start_cluster
-from tests.released.records import RECORDS
+from tests.released.behaviour.stories import (
+    Line,
+    Story,
+    Terminal,
+    awaited_effect,
+    new_host,
+    read_stories,
+    start_cluster,
+)
+from tests.released.records import RECORDS, releases_with
 
 _STEADY_S = 2
 
 
 def steady_effect(terminal: Terminal, line: Line) -> str:
-    """Return the effect once it has stopped changing: a recording has no expected state to wait for."""
-    effect = terminal.effect(line)
+    """Return the effect once it has stopped changing. A busy machine gets time to show that of the latest record."""
+    records = map(recorded, releases_with(RECORD_FILE))
+    known = [record[line.name].effect for record in records if line.name in record]
+    effect = awaited_effect(terminal, line, known[-1]) if known else terminal.effect(line)
     while line.probe and not line.reads_output:
         time.sleep(_STEADY_S)
         earlier, effect = effect, terminal.effect(line)

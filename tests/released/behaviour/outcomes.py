@@ -24,6 +24,7 @@ class Difference:
     releases: list[str]
     manual: str
     lines: list[str]
+    corrected: str = ""  #: the wrong result that those releases gave
 
 
 def recorded(release: str) -> dict[str, Outcome]:

@@ -10,7 +10,9 @@ import yaml
 
 from testbed import fork_server
 from testbed.cluster import Testbed
+from testbed.errors import TestbedError
 from testbed.host import Host
+from testbed.process import wait_until
 from testbed.swarm import Swarm
 
 _SHELL_SYNTAX = frozenset("|<>$;&")
@@ -18,6 +20,7 @@ _PROBE_FUNCTIONS = """
 running() { docker ps --filter "name=^$1" --format '{{.Names}}' | cut -d. -f1 | sort; }
 inside() { name=$1; shift; docker exec "$(docker ps -q --filter "name=^$name" | head -1)" "$@"; }
 volumes() { docker volume ls -q --filter "name=^$1" | sort; }
+digests() { for name; do env -C "$(docker volume inspect -f '{{.Mountpoint}}' "$name")" sh -c 'md5sum *'; done; }
 printed() { for word; do grep -oF -e "$word" out | head -1; done; }
 """
 
@@ -104,3 +107,12 @@ class Terminal:
 
     def _shell(self, script: str) -> subprocess.CompletedProcess[str]:
         return self._host.run(["env", "-C", self._folder, "sh", "-c", script], check=False, stdin="")
+
+
+def awaited_effect(terminal: Terminal, line: Line, wanted: str) -> str:
+    """Return the wanted effect as soon as it shows, or else the one that the line had instead."""
+    if not line.reads_output:
+        with contextlib.suppress(TestbedError):
+            wait_until(lambda: terminal.effect(line) == wanted, line.name, 30, period_s=0.3)
+            return wanted
+    return terminal.effect(line)

@@ -308,3 +308,89 @@ sites:
     swarm-cli backup-target ls
     swarm-cli backups ls
     swarm-cli backups default --target offsite --keep daily=7,weekly=4
+
+# The numbers fill many blocks and are the same in each run, so the record holds the digests of what came back.
+backups:
+  since: "0.3"
+  files:
+    passphrase: a passphrase for tests only
+    compose.yaml: |
+      services:
+        db: {image: "busybox:local", command: httpd -f, stop_signal: SIGKILL, volumes: ["files:/files", "rows:/rows"]}
+      volumes:
+        files: {x-backup: {schedule: "0 3 29 2 *"}}
+        rows: {x-backup: {schedule: "0 3 29 2 *", dump: base64 /rows/table, load: base64 -d > /rows/table}}
+  lines: |
+    mkdir target && swarm-cli backup-target add shelf $PWD/target --passphrase-file passphrase
+    swarm-cli up  => running backups
+    swarm-cli exec db sh -c 'seq 200000 > /files/photo; seq 3000 > /rows/table'  => digests backups_files backups_rows
+    swarm-cli backups restore --yes backups_files # without a backup  => digests backups_files
+    swarm-cli backups run
+    swarm-cli backups ls  => printed backups_files backups_rows shelf
+    swarm-cli exec db sh -c 'echo damage | tee /files/photo /files/later /rows/table'  => digests backups_files backups_rows
+    swarm-cli backups restore backups_files # without consent  => digests backups_files
+    swarm-cli backups restore backups_files --as backups_copy  => digests backups_copy backups_files
+    swarm-cli backups restore --yes backups_files  => digests backups_files backups_rows; running backups
+    swarm-cli up # after the restore
+    swarm-cli backups restore --yes backups_rows  => digests backups_files backups_rows; running backups
+    swarm-cli down -v  => volumes backups
+    swarm-cli backups restore --yes backups_files # after its removal  => digests backups_files
+    swarm-cli backup-target rm --force shelf
+
+# What 0.3 and 0.4 do differently: two volumes of one moment, data that shrink, a load that needs the network, a pipe.
+restores:
+  since: "0.3"
+  files:
+    passphrase: a passphrase for tests only
+    compose.yaml: |
+      x-server: &server {image: "busybox:local", command: httpd -f, stop_signal: SIGKILL}
+      x-rarely: &rarely {schedule: "0 3 29 2 *"}
+      services:
+        app: {<<: *server, volumes: ["left:/left", "right:/right"]}
+        db: {<<: *server, volumes: ["queue:/queue", "rows:/rows", "piped:/piped"]}
+      volumes:
+        left: {x-backup: {<<: *rarely, consistency: pause}}
+        right: {x-backup: {<<: *rarely, consistency: pause}}
+        queue: {x-backup: *rarely}
+        rows: {x-backup: {<<: *rarely, dump: cat /rows/table, load: "ip route | grep -q default && cat > /rows/table"}}
+        piped: {x-backup: {<<: *rarely, dump: grep absent /rows/table | gzip, load: gunzip > /piped/table}}
+  lines: |
+    mkdir target && swarm-cli backup-target add attic $PWD/target --passphrase-file passphrase
+    swarm-cli up  => running restores
+    swarm-cli exec app sh -c 'echo old | tee /left/file /right/file'
+    swarm-cli exec db sh -c 'seq 900000 > /queue/jobs; echo old > /rows/table'
+    swarm-cli backups run restores_left restores_right restores_queue restores_rows
+    swarm-cli exec app sh -c 'echo new | tee /left/file /right/file'
+    swarm-cli exec db sh -c 'seq 3 > /queue/jobs; echo new > /rows/table'
+    swarm-cli backups run restores_queue
+    swarm-cli backups restore --yes restores_left  => digests restores_left restores_right
+    swarm-cli backups restore --yes restores_rows  => digests restores_rows
+    swarm-cli backups restore --yes restores_queue  => digests restores_queue
+    swarm-cli up # after the restores
+    swarm-cli backups run restores_piped
+    swarm-cli down -v  => volumes restores
+    swarm-cli backup-target rm --force attic
+
+bounds:
+  since: "0.4"
+  files:
+    compose.yaml: |
+      services:
+        db:
+          image: busybox:local
+          command: sh -c 'echo begun; echo listening; exec httpd -f'
+          stop_signal: SIGKILL
+          deploy: {replicas: 2, x-max-unavailable: 1}
+  lines: |
+    swarm-cli cluster update --namespace bounds --max-replicas 2
+    swarm-cli up  => running bounds
+    swarm-cli scale db=3  => running bounds
+    swarm-cli node update --availability maintenance n1  => running bounds
+    swarm-cli node activate n1
+    swarm-cli cluster update --namespace bounds --max-replicas 0
+    swarm-cli scale db=3 # without the quota  => running bounds
+    swarm-cli logs --grep '^listen' db  => printed begun listening
+    swarm-cli down  => docker ps -aq -f name=bounds | wc -l
+    swarm-cli service logs bounds_db  => grep -c begun out
+    swarm-cli cluster update --kept-logs-age 14d --kept-logs-size 1g
+    swarm-cli cluster log-drain status
