@@ -3,10 +3,11 @@
     cut         a host's cable is pulled: it sees its carrier go
     partition   groups of hosts cannot reach each other, though every cable is in and every carrier is there
     loss        a share of the packets to and from a host is lost
+    filter      certain packets between hosts are lost, as in a cloud's firewall or on a narrow path
     full disk   what writes to a host's /var/lib/raftswarm gets ENOSPC
 
-Partition and loss are rules on the switch, in one nftables table (`bridge faults`) that `heal` throws away. They do
-not use netem, which many kernels of small machines lack.
+Partition, loss and filter are rules on the switch, in one nftables table (`bridge faults`) that `heal` throws away.
+They do not use netem, which many kernels of small machines lack.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ _TABLE = """
 add table bridge faults
 add chain bridge faults partition {{ type filter hook forward priority 0; }}
 add chain bridge faults loss {{ type filter hook forward priority 1; }}
+add chain bridge faults between {{ type filter hook forward priority 2; }}
 flush chain bridge faults {chain}
 """
 FILLER = Path("/var/lib/raftswarm/.filler")
@@ -54,8 +56,15 @@ def lose(switch: Switch, hosts: Iterable[Host], percent: int) -> None:
     switch.nft(_TABLE.format(chain="loss") + "\n".join(rules) + "\n")
 
 
+def drop_between(switch: Switch, hosts: Sequence[Host], match: str) -> None:
+    """Drop what an nftables expression matches between these hosts, in place of any filter before."""
+    ports = ", ".join(host.name for host in hosts)
+    rule = f"add rule bridge faults between iifname {{ {ports} }} oifname {{ {ports} }} {match} drop\n"
+    switch.nft(_TABLE.format(chain="between") + rule)
+
+
 def heal(switch: Switch) -> None:
-    """End every partition and loss, and put every cable back."""
+    """End every partition, loss and filter, and put every cable back."""
     switch.nft("add table bridge faults\ndelete table bridge faults\n")
     for port, is_in in switch.ports().items():
         if not is_in:

@@ -1,6 +1,6 @@
 """The switch that joins the hosts of a testbed: a bridge in a network namespace of its own.
 
-The bridge has no address and no uplink, so nothing that happens on the testbed can leave it. Each host has one
+The bridge has no uplink, so nothing that happens on the testbed can leave it. Each host has one
 port, named like the host. Link faults are made here, outside the hosts, where a real network makes them.
 """
 
@@ -12,6 +12,14 @@ from pathlib import Path
 
 from testbed.layout import Layout, host_index
 from testbed.process import run
+
+_NAT = """
+table ip nat_{port} {{
+    chain hidden {{ type filter hook prerouting priority raw; ip daddr {private} drop; }}
+    chain inward {{ type nat hook prerouting priority dstnat; iifname != {port} ip daddr {public} dnat to {private}; }}
+    chain outward {{ type nat hook postrouting priority srcnat; ip saddr {private} snat to {public}; }}
+}}
+"""
 
 
 class Switch:
@@ -59,6 +67,17 @@ class Switch:
     def set_mtu(self, port: str, size_bytes: int) -> None:
         """Drop larger packets to and from a host, without a word."""
         self._ip("link", "set", port, "mtu", str(size_bytes))
+
+    def translate(self, port: str, private: str, public: str) -> None:
+        """Put a host behind one-to-one NAT: the switch becomes its router, at the address .254 of its private /24.
+
+        No other host reaches the private address, and the host itself does not reach its public one.
+        """
+        self._ip("link", "set", port, "nomaster")
+        self._ip("address", "add", f"{private.rpartition('.')[0]}.254/24", "dev", port)
+        self._ip("address", "add", f"{public}/24", "dev", "br0")
+        run(["ip", "netns", "exec", self.namespace, "sysctl", "-w", "net.ipv4.ip_forward=1"])
+        self.nft(_NAT.format(port=port, private=private, public=public))
 
     def ports(self) -> dict[str, bool]:
         """Every port's name, and whether its cable is in."""

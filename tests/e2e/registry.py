@@ -1,4 +1,7 @@
-"""A registry on loopback that has one empty image under every name: `python registry.py PORT`."""
+"""A registry on loopback that has one empty image under every name: `python registry.py PORT`.
+
+For the name `limited` it answers as a registry does whose rate limit is reached.
+"""
 
 import gzip
 import hashlib
@@ -26,14 +29,26 @@ def _manifest() -> bytes:
 
 class _Registry(BaseHTTPRequestHandler):
     timeout = 5  # the engine tries TLS first
+    default_request_version = "HTTP/1.0"  # containerd gives up TLS only if the refusal has a status line
 
     def do_GET(self) -> None:
+        if "/limited/" in self.path:
+            error = {"code": "TOOMANYREQUESTS", "message": "No pulls are left."}
+            self._answer(429, "application/json", json.dumps({"errors": [error]}).encode())
+            return
         data = _blobs.get(self.path.rpartition("/")[2]) or _manifest()
-        self.send_response(200)
-        self.send_header("Content-Type", _MANIFEST)
+        self._answer(200, _MANIFEST, data)
+
+    def do_HEAD(self) -> None:
+        self.do_GET()
+
+    def _answer(self, status: int, content_type: str, data: bytes) -> None:
+        self.send_response(status)
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(data)))
         self.end_headers()
-        self.wfile.write(data)
+        if self.command == "GET":
+            self.wfile.write(data)
 
 
 if __name__ == "__main__":
