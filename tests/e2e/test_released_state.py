@@ -1,13 +1,15 @@
 """What each release has stored and printed (tests/data/releases), against this code on one host."""
 
+import re
 import sys
 
 import pytest
 from swarm_api.defaults import WEB_PORT
-from swarm_api.releases import RELEASE
+from swarm_api.releases import RELEASE, Release
 
 from testbed.cluster import Testbed
 from testbed.swarm import STATE_DIR, Swarm
+from tests.released.depot import DRAIN_PATH, LAST_WORDS, MOTTO, STOCK, Depot
 from tests.released.documents import losses, shape
 from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
 from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
@@ -40,6 +42,7 @@ def swarm(sample: Sample) -> Swarm:
 def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm) -> None:
     sample.make()
     Site(sample).make()
+    Depot(sample).make()
 
     def is_serving(host: str) -> bool:
         return all(route["judgement"]["state"] == "serving" for route in sample.listing(f"route inspect {host}"))
@@ -70,13 +73,28 @@ def site(sample: Sample, release: str) -> Site | None:
     return unpacked
 
 
+@pytest.fixture
+def depot(sample: Sample, release: str) -> Depot | None:
+    """The part with a database and a built image; None before 0.4."""
+    if Release.of(release) < Release(0, 4):
+        return None
+    prepared = Depot(sample)
+    prepared.load_redis()
+    return prepared
+
+
 @pytest.mark.parametrize("release", releases_with("node.tar.xz"))
-def test_a_nodes_folder_opens(sample: Sample, swarm: Swarm, site: Site | None, release: str) -> None:
+def test_a_nodes_folder_opens(
+    sample: Sample, swarm: Swarm, site: Site | None, depot: Depot | None, release: str
+) -> None:
     sample.host.run(["tar", "-xf", RECORDS / release / "node.tar.xz", "-C", STATE_DIR])
     swarm.start_daemon(sample.host)
     assert_is_whole(sample, release)
     if site:
         assert_site_works(sample, site)
+    if site and depot:
+        assert re.findall(r"café-\d+", sample.run("service logs gone")) == LAST_WORDS
+        assert_depot_works(sample, site, depot)
     assert_works(sample, had_page=site is not None)
 
 
@@ -90,7 +108,9 @@ def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -
 
 @pytest.mark.parametrize("release", releases_with("site.tar.xz"))
 @pytest.mark.usefixtures("swarm")
-def test_a_cluster_and_its_data_come_back_from_a_target(sample: Sample, site: Site, release: str) -> None:
+def test_a_cluster_and_its_data_come_back_from_a_target(
+    sample: Sample, site: Site, depot: Depot | None, release: str
+) -> None:
     restore(sample, release, "--from", TARGET)
     sample.run("backups restore --all --yes")
     remove_old_node(sample, release)
@@ -99,6 +119,9 @@ def test_a_cluster_and_its_data_come_back_from_a_target(sample: Sample, site: Si
     for volume, original in (("site_files", "files"), ("site_rows", "rows"), ("unpacked", "files")):
         assert site.contents(site.folder_of(volume)) == site.contents(f"{FOLDER}/data/{original}")
     assert_site_works(sample, site)
+    if depot:
+        sample.swarm.wait(lambda: depot.stock() == STOCK, "the database's keys", 60)
+        assert_depot_works(sample, site, depot)
 
 
 def restore(sample: Sample, release: str, *source: str) -> None:
@@ -124,6 +147,17 @@ def assert_site_works(sample: Sample, site: Site) -> None:
     settings = site.docker("inspect -f '{{.HostConfig.RestartPolicy.Name}} {{.Config.Labels.team}}' solo")
     assert settings.split() == ["always", "x"]
     sample.swarm.wait(lambda: "COLOUR=green" in site.docker("exec solo env"), "the container", 60)
+
+
+def assert_depot_works(sample: Sample, site: Site, depot: Depot) -> None:
+    """The image comes from the target, and the drain, the quota and the budget hold, also before the upgrade ends."""
+    swarm = sample.swarm
+    swarm.wait(lambda: depot.inside("member", "cat", "/motto") == MOTTO, "a task of the built image", 120)
+    swarm.wait(lambda: DRAIN_PATH in site.alerted_paths(), "a push of logs", 60)
+    assert "quota" in swarm.cli("service", "scale", "depot_member=3", check=False).stderr
+    sample.run("service scale depot_member=2")  # waits until both are ready
+    maintenance = swarm.cli("node", "update", "--availability", "maintenance", "n1", check=False)
+    assert "--ignore-budget" in maintenance.stderr
 
 
 def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:

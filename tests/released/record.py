@@ -13,6 +13,7 @@ from testbed import releases
 from testbed.cluster import Testbed
 from testbed.process import run
 from testbed.swarm import STATE_DIR
+from tests.released.depot import Depot
 from tests.released.records import RECORDS
 from tests.released.sample import IMAGE, LISTINGS, Sample
 from tests.released.site import FOLDER, Site
@@ -33,6 +34,7 @@ def record_state(build: releases.Build, record: Path) -> None:
         sample = Sample(host, may_lack_commands=True)
         sample.make()
         Site(sample).make()
+        Depot(sample).make()
         listings = {line: found for line in LISTINGS if (found := sample.listing(line)) is not None}
         (record / "listings.json.xz").write_bytes(lzma.compress(json.dumps(listings, indent=1).encode()))
         sample.swarm.cli("backup", host.folder / "cluster.backup", "--passphrase-file", "/run/shop/secret")

@@ -116,7 +116,8 @@ class Site:
     def sign_on(self) -> None:
         """Follow the redirects of a single sign-on, which end with a login link."""
         self._shell(f"cat own.crt {STATE_DIR}/node/ca.crt > /run/trusted.crt")
-        browser = f"{_CURL} --cacert /run/trusted.crt --location --cookie '' --dump-header - -o /dev/null"
+        # The link leads to the web page, which the build of a release's commit lacks.
+        browser = f"{_CURL} --no-fail --cacert /run/trusted.crt --location --cookie '' --dump-header - -o /dev/null"
         headers = self._shell(f"{browser} {_WEB_URL}/auth/oidc/start")
         assert "/login?next=%2F#" in headers, headers
         assert "#error=" not in headers, headers
