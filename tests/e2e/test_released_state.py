@@ -21,8 +21,14 @@ pytestmark = pytest.mark.timeout(300)
 MOVING = (
     "alert channel ls: *.delivered was *",
     "backup-target inspect: *.state.*",
+    "backups ls *.awaits_state was *",
+    "backups ls *.check.ended_s was *",
+    "backups ls *.check.index was *",
+    "backups ls *.check.read*",
     "backups ls *.last.*",
     "backups ls *.next_s was *",
+    "backups ls *.state_warning was *",
+    "backups ls *.verdict.*",
     "volume ls: *.state was 'present' and is 'missing'",
 )
 
