@@ -19,7 +19,7 @@ pytestmark = pytest.mark.timeout(3600)
 # In a network namespace, because the workstation has this machine's network.
 START_OWN_DOCKER = """set -e
 dpkg --install /opt/docker/*.deb
-setsid unshare --net dockerd --iptables=false --bridge=none --cgroup-parent="/raftswarm-testbed/$TESTBED_NAME/n50" \
+setsid unshare --net dockerd --iptables=false --bridge=none --cgroup-parent="$SPARE_CGROUP" \
     >/var/log/dockerd.log 2>&1 &
 timeout 120 sh -c 'until docker version; do sleep 1; done' >/dev/null 2>&1
 tar -ch /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*') | docker import - mine

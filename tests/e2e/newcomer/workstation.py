@@ -13,6 +13,7 @@ from pathlib import Path
 
 from testbed import roots
 from testbed.apt import debian_source
+from testbed.cgroup import HostCgroup
 from testbed.cluster import Testbed
 from testbed.layout import CHECKOUT
 from testbed.process import children, run, wait_until
@@ -60,10 +61,13 @@ class Workstation:
 @contextlib.contextmanager
 def workstation(release):
     demo = Testbed(f"readme-{os.getpid()}")  # control groups are shared, so its demo needs a name of its own
-    root = demo.layout.folder / "workstation"
+    own = Testbed(f"workstation-{os.getpid()}")  # for its disk, and a control group that is not the demo's
+    root = own.layout.folder / "root"
+    settings = {"TESTBED_NAME": demo.layout.name, "SPARE_CGROUP": HostCgroup.of(own.layout.name, "n1").docker_parent}
     with contextlib.ExitStack() as stack:
+        stack.callback(own.down)
         stack.callback(demo.down)
-        _fill(root, release, demo.layout.name)
+        _fill(root, release, settings)
         unshare = ["unshare", "--mount", "--pid", "--uts", "--fork", "--kill-child"]
         launcher = stack.enter_context(subprocess.Popen([*unshare, "bash", "-c", _BOOT, "boot", root]))
         stack.callback(launcher.kill)
@@ -73,13 +77,13 @@ def workstation(release):
         yield station
 
 
-def _fill(root, release, demo_name):
+def _fill(root, release, settings):
     root.parent.mkdir(parents=True)
     run(["cp", "-a", *roots.layers(release), root], timeout_s=_TIMEOUT_S)
     run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, f"{root}{CLONE}"])
     shutil.copy("/etc/resolv.conf", root / "etc")
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", f"{root}{_TRUSTED}")
-    variables = dict.fromkeys(_TRUST_VARIABLES, _TRUSTED) | {"TESTBED_NAME": demo_name, "LANG": "C.UTF-8"}
+    variables = dict.fromkeys(_TRUST_VARIABLES, _TRUSTED) | settings | {"LANG": "C.UTF-8"}
     files = {
         "hosts": "127.0.0.1 localhost\n",
         "apt/sources.list": f"deb {debian_source()} {release} main\n",
