@@ -20,6 +20,7 @@ pytestmark = pytest.mark.timeout(300)
 #: What changes by itself when a recorded cluster runs again, later, and on a host that lacks its volumes.
 MOVING = (
     "alert channel ls: *.delivered was *",
+    "backup-target inspect: *.pruning_host was *",
     "backup-target inspect: *.state.*",
     "backups ls *.awaits_state was *",
     "backups ls *.check.ended_s was *",
