@@ -10,7 +10,7 @@ from swarm_api.releases import RELEASE, Release
 from testbed.cluster import Testbed
 from testbed.swarm import STATE_DIR, Swarm
 from tests.released.depot import DRAIN_PATH, LAST_WORDS, MOTTO, STOCK, Depot
-from tests.released.documents import losses, shape
+from tests.released.documents import losses, shape, time_shift
 from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
 from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
 from tests.released.site import ALERT_PATHS, FOLDER, TARGET, Site
@@ -171,10 +171,11 @@ def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
     """The release's context reads all that the release has listed."""
     sample.host.run(["tar", "-xf", RECORDS / release / "context.tar.xz", "-C", sample.host.environment()["HOME"]])
     sample.swarm.wait_ready(1)
+    shift = time_shift(listings_of(release)["cluster inspect"], sample.listing("cluster inspect"))
     found = []
     for line, stored in listings_of(release).items():
         if line in STORED:
-            found += losses(stored, sample.listing(f"--context laptop {line}"), f"{line}: ")
+            found += losses(stored, sample.listing(f"--context laptop {line}"), f"{line}: ", shift)
     assert not (lost := unexcused(found, [*MOVING, *expected])), "\n".join(lost)
 
 

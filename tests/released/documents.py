@@ -2,9 +2,12 @@
 
 import re
 from collections.abc import Iterator
+from datetime import datetime, timedelta
 from typing import Any
 
 _ID = re.compile(r"[0-9a-z]{25}")
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
+_SHIFT_ERROR = timedelta(seconds=10)  # each command measures the shift anew
 #: Scripts compare the values of these keys with fixed words.
 _WORDS = ("state", "desired_state", "role", "availability", "reachability")
 #: What follows the tasks, the machine, the clock or a restore, and is not what a user has stored.
@@ -35,15 +38,21 @@ def shape(document: Any, path: str) -> set[str]:
     return {f"{path} is {type(document).__name__}"}
 
 
-def losses(stored: Any, present: Any, path: str) -> Iterator[str]:
+def time_shift(stored_cluster: Any, present_cluster: Any) -> timedelta | None:
+    """Return how much later all times are shown: managers take a rest of over a year for a step of the clock."""
+    shift = _between(stored_cluster["meta"]["created_at"], present_cluster["meta"]["created_at"])
+    return shift if shift > timedelta(days=365) else None
+
+
+def losses(stored: Any, present: Any, path: str, shift: timedelta | None = None) -> Iterator[str]:
     """Yield a line for each stored value that is missing or different. Objects in lists are matched by their ids."""
     if isinstance(stored, dict) and isinstance(present, dict):
         for key in sorted(stored.keys() - _VOLATILE):
-            yield from losses(stored[key], present.get(key), f"{path}.{key}")
+            yield from losses(stored[key], present.get(key), f"{path}.{key}", shift)
     elif isinstance(stored, list) and isinstance(present, list):
         had_ids = any(isinstance(item, dict) and "id" in item for item in stored)  # `id` may be a new key, too
-        yield from losses(_keyed(stored, by_id=had_ids), _keyed(present, by_id=had_ids), path)
-    elif stored != present:
+        yield from losses(_keyed(stored, by_id=had_ids), _keyed(present, by_id=had_ids), path, shift)
+    elif stored != present and not _is_shifted(stored, present, shift):
         yield f"{path} was {stored!r:.100} and is {present!r:.100}"
 
 
@@ -51,6 +60,16 @@ def in_present_form(command: str, document: Any) -> Any:
     """Translate output of 0.1.0, where enum values are in capitals and `inspect` of one object prints no list."""
     is_single = " inspect " in command
     return _lowered([document] if is_single else document)
+
+
+def _is_shifted(stored: Any, present: Any, shift: timedelta | None) -> bool:
+    if shift is None or not (_TIME.fullmatch(str(stored)) and _TIME.fullmatch(str(present))):
+        return False
+    return abs(_between(stored, present) - shift) < _SHIFT_ERROR
+
+
+def _between(earlier: str, later: str) -> timedelta:
+    return datetime.fromisoformat(later) - datetime.fromisoformat(earlier)
 
 
 def _key_in_shape(path: str, key: str) -> str:
