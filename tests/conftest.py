@@ -11,6 +11,7 @@ import contextlib
 import gc
 import os
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -35,6 +36,11 @@ LONGEST_FILES = (
 # Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.
 os.environ.setdefault("GOGC", "400")
 os.environ.setdefault("TESTBED_FORK", "1")  # see testbed/fork_server.py
+
+# No result may depend on the user's own settings: users of Debian 13 and Ubuntu have the umask 002.
+os.umask(0o022)
+os.environ["TZ"] = "UTC"
+time.tzset()
 
 seeds.configure_hypothesis()
 
