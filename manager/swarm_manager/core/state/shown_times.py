@@ -16,6 +16,7 @@ from swarm_manager.core.state.times import ns
 #: The fields with times of the cluster clock.  All other times are those of a wall clock, such as a certificate's end.
 CLUSTER_TIMES = frozenset(
     {
+        "Cluster.services_of_0_3_until",
         "ClusterRow.stale_since",
         "Meta.created_at",
         "Meta.updated_at",
