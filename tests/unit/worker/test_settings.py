@@ -1,6 +1,7 @@
 """Configuration, addresses, and what is kept on disk."""
 
 import json
+import os
 import threading
 from pathlib import Path
 
@@ -146,6 +147,7 @@ class TestFiles:
 
 
 @pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root watches the firewall")
 def test_two_threads_never_import_the_engine_at_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A `join` while the daemon still imports it got a module that was not complete, in about one of ten tries."""
     lock = threading.Lock()

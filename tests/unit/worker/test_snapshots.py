@@ -19,7 +19,7 @@ from swarm_api.node_backups_pb2 import (
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic, commit
 from swarm_worker.tasks.runtime import EngineError
-from swarm_worker.volumes.prefetch import MIN_BYTES, fetching
+from swarm_worker.volumes.prefetch import _SERIAL_VERSION, MIN_BYTES, fetching
 
 from tests.snapshots import completed, needs_restic, new_repository
 from tests.unit.nodes_with_volumes import Node
@@ -87,7 +87,8 @@ async def test_a_large_snapshot_is_fetched_whole_or_not_at_all(backups: Backups,
 
     rows = os.urandom(MIN_BYTES)
     request = RestoreSnapshotRequest(repository=backups.repository, snapshot=await backups.restic.store("dump", rows))
-    with pytest.raises(ResticError, match="not the file"):
+    is_prefetched = _SERIAL_VERSION.match(await backups.restic.run("version"))  # a newer restic streams it
+    with pytest.raises(ResticError, match="not the file" if is_prefetched else "not found in snapshot"):
         await fetched()
     request.snapshot.is_dump = True
     assert await fetched() == rows
