@@ -6,6 +6,8 @@ import stat
 import struct
 from pathlib import Path
 
+from tests.programs import is_privileged
+
 CAP_NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
 ACL = struct.pack("<I" + "HHi" * 5, 2, 1, 7, -1, 2, 5, 1234, 4, 5, -1, 0x10, 5, -1, 0x20, 0, -1)
 
@@ -27,7 +29,7 @@ def fill(folder: Path) -> None:
         file.truncate(2**24 + 1)
     os.setxattr(folder / "sparse", "user.a=b%3D", b"\0\xff\n")
     os.setxattr(folder / "a", "system.posix_acl_default", ACL)
-    if os.geteuid() == 0:
+    if is_privileged():
         for name in (".", "program", "soft", "sparse"):
             os.chown(folder / name, 999, 3_000_000_000, follow_symlinks=False)
         os.setxattr(folder / "program", "security.capability", CAP_NET_RAW)

@@ -7,7 +7,7 @@ from typing import Any
 
 _ID = re.compile(r"[0-9a-z]{25}")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
-_SHIFT_ERROR = timedelta(seconds=10)  # each command measures the shift anew
+_SHIFT_ERROR = timedelta(seconds=10)  # each command measures the shift again
 #: Scripts compare the values of these keys with fixed words.
 _WORDS = ("state", "desired_state", "role", "availability", "reachability")
 #: What follows the tasks, the machine, the clock or a restore, and is not what a user has stored.

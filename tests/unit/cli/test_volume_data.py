@@ -27,6 +27,7 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.rpc import volumes as worker_volumes
 from swarm_worker.volumes.staging import clear_noted
 
+from tests.programs import privileged
 from tests.unit.cli.conftest import Run
 from tests.unit.manager.test_permitted import person
 from tests.unit.nodes_with_volumes import Node, NodesWithVolumes
@@ -238,7 +239,7 @@ def test_a_restore_that_loses_its_node_says_what_became_of_the_volume(
     assert "all old files or all new ones" in said and "Lost node n2." in said
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root sets such attributes")
+@privileged
 def test_a_deployer_restores_only_its_own_volumes_and_only_what_a_container_could_write(
     cluster: ServedCluster, swarm: Run, nodes: NodesWithVolumes
 ) -> None:

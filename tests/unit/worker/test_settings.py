@@ -1,7 +1,6 @@
 """Configuration, addresses, and what is kept on disk."""
 
 import json
-import os
 import threading
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import RefusedError
 
+from tests.programs import privileged
 from tests.unit.worker.story import make_task
 
 
@@ -147,7 +147,7 @@ class TestFiles:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root watches the firewall")
+@privileged
 def test_two_threads_never_import_the_engine_at_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A `join` while the daemon still imports it got a module that was not complete, in about one of ten tries."""
     lock = threading.Lock()
