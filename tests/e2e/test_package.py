@@ -12,9 +12,11 @@ from tests.e2e.installing import Node, check_removal, run_the_example
 def test_the_package_runs_the_example_serves_its_page_and_leaves_nothing(testbed: Testbed) -> None:
     (machine,) = testbed.renew_machines(["bookworm"], ENGINE_AND_DEPENDENCIES)
     node = Node(machine, "bookworm", "package")
+    machine.shell("systemctl disable docker.service docker.socket containerd")  # as scripts/demo installs them
 
     swarm = run_the_example([node])
 
+    assert "docker.service" in machine.shell("systemctl list-dependencies --all default.target").stdout
     assert machine.shell("systemctl is-active raftswarm").stdout == "active\n"
     assert machine.shell("dpkg --verify raftswarm").stdout == ""
     session = Session(Site(testbed, swarm).link(host=machine))
