@@ -90,3 +90,10 @@ def test_the_lines_work_in_their_order_and_harm_nothing(testbed, tmp_path, relea
         assert station.run("find ~ ! -user admin") == ""
         if has_docker:
             assert station.run(OWN_DOCKER, user="root") == own_docker
+
+
+def test_a_copied_clone_runs_its_own_code():
+    with workstation("bookworm") as station:
+        station.run("scripts/setup python")
+        station.run("cp -al . ../copy && ../copy/scripts/setup python")
+        assert "/copy/cli/" in station.run("../copy/.venv/bin/python -c 'import swarm_cli; print(swarm_cli)'")

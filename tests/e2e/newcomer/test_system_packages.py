@@ -65,3 +65,18 @@ def test_a_new_service_stays_off_through_an_upgrade_and_a_boot_until_it_is_enabl
     assert state() == "inactive"
     machine.shell("systemctl enable --now haproxy")
     assert state() == "active"
+
+
+def test_an_interrupted_installation_is_completed_without_its_services(machine):
+    machine.shell("apt-get purge -y haproxy")
+    hook = machine.path("/etc/dpkg/dpkg.cfg.d/interrupt")
+    hook.write_text("pre-invoke=test $DPKG_HOOK_ACTION != configure\n")
+    machine.shell(f"{INSTALL} haproxy", check=False)
+    hook.unlink()
+    assert "haproxy" in machine.shell("dpkg --audit", check=False).stdout
+
+    machine.shell(INSTALL)
+
+    assert machine.shell("dpkg --audit").stdout == ""
+    assert machine.shell("systemctl is-active haproxy", check=False).stdout == "inactive\n"
+    assert machine.shell("systemctl is-enabled haproxy", check=False).stdout == "disabled\n"
