@@ -23,6 +23,7 @@ from tests import seeds
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
+LONG_TIMEOUT_S = 600  # it only ends a hang: some compute for 20 s, and a busy machine takes many times that
 #: The files of each share a cluster.
 SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/", "tests/e2e/docker_api/")
 #: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
@@ -71,6 +72,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(getattr(pytest.mark, mark))
         if item.get_closest_marker("e2e") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(E2E_TIMEOUT_S))
+        if item.get_closest_marker("long") and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(LONG_TIMEOUT_S))
 
 
 @pytest.hookimpl(tryfirst=True)  # before xdist reports the order
