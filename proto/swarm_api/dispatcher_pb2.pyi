@@ -298,6 +298,7 @@ class EndpointAssignment(_message.Message):
     SLOT_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     UNREADY_FIELD_NUMBER: _builtins.int
+    UNPROVEN_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     network_id: _builtins.str
     address: _builtins.str
@@ -313,6 +314,8 @@ class EndpointAssignment(_message.Message):
     """the container's, while it serves or is `unready`"""
     unready: _builtins.bool
     """it starts, is not ready or stops: no traffic, but its own stack finds it by name"""
+    unproven: _builtins.bool
+    """it is `unready` only because it does not listen yet: its own service counts it as a member"""
     def __init__(
         self,
         *,
@@ -326,10 +329,11 @@ class EndpointAssignment(_message.Message):
         slot: _builtins.int = ...,
         hostname: _builtins.str = ...,
         unready: _builtins.bool = ...,
+        unproven: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "slot", b"slot", "task_id", b"task_id", "unready", b"unready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "slot", b"slot", "task_id", b"task_id", "unproven", b"unproven", "unready", b"unready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

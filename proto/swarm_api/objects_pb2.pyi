@@ -783,6 +783,7 @@ class ContainerStatus(_message.Message):
     ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
     IMAGE_PORT_FIELD_NUMBER: _builtins.int
+    SOCKETS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -807,6 +808,10 @@ class ContainerStatus(_message.Message):
     def image_port(self) -> Global___ImagePort:
         """set if a route without a port may need another one than 80"""
 
+    @_builtins.property
+    def sockets(self) -> Global___Sockets:
+        """from its first report as running; not of jobs and standalone containers"""
+
     def __init__(
         self,
         *,
@@ -821,10 +826,11 @@ class ContainerStatus(_message.Message):
         anonymous_volumes: _abc.Iterable[Global___AnonymousVolume] | None = ...,
         run: Global___RunStatus | None = ...,
         image_port: Global___ImagePort | None = ...,
+        sockets: Global___Sockets | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1054,6 +1060,23 @@ class Task(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Turn:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _TurnEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Task._Turn.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        TURN_NONE: Task._Turn.ValueType  # 0
+        TURN_OF_UPDATE: Task._Turn.ValueType  # 1
+        TURN_OF_MOVE: Task._Turn.ValueType  # 2
+
+    class Turn(_Turn, metaclass=_TurnEnumTypeWrapper):
+        """Why it is only prepared while the task that it replaces runs on. That one stops when this one can start."""
+
+    TURN_NONE: Task.Turn.ValueType  # 0
+    TURN_OF_UPDATE: Task.Turn.ValueType  # 1
+    TURN_OF_MOVE: Task.Turn.ValueType  # 2
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SERVICE_ID_FIELD_NUMBER: _builtins.int
@@ -1085,6 +1108,10 @@ class Task(_message.Message):
     RUN_FIELD_NUMBER: _builtins.int
     NODE_HOSTNAME_FIELD_NUMBER: _builtins.int
     EARLIER_ATTEMPTS_FIELD_NUMBER: _builtins.int
+    TURN_FIELD_NUMBER: _builtins.int
+    PROOF_FIELD_NUMBER: _builtins.int
+    FALLBACK_FIELD_NUMBER: _builtins.int
+    FALLS_BACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -1094,7 +1121,7 @@ class Task(_message.Message):
     replaces: _builtins.str
     """The task this one replaces in its slot."""
     stands_in: _builtins.bool
-    """The task that it replaces is on a node that went down, and stays wanted until this one has a node."""
+    """The task that it replaces is on a node that went down, and stays wanted until this one takes over."""
     roll_call_ns: _builtins.int
     """Asks its node to confirm that it still runs after this time of the cluster clock."""
     moved: _builtins.bool
@@ -1113,6 +1140,9 @@ class Task(_message.Message):
     """The accepted host name of its machine, for templates. Only its node is sent this."""
     earlier_attempts: _builtins.int
     """Of a task that ended: the attempts in a row before it whose tasks were deleted. They count for max_attempts."""
+    turn: Global___Task.Turn.ValueType
+    falls_back: _builtins.bool
+    """it brings the earlier release back to its slot, after an update has failed there"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1161,6 +1191,14 @@ class Task(_message.Message):
     def run(self) -> Global___WantedRun:
         """of a standalone container: that of its service"""
 
+    @_builtins.property
+    def proof(self) -> Global___Proof:
+        """unset: it only has to run, and to pass its health check"""
+
+    @_builtins.property
+    def fallback(self) -> Global___Fallback:
+        """unset: its slot keeps this task's release even if the update fails"""
+
     def __init__(
         self,
         *,
@@ -1195,14 +1233,144 @@ class Task(_message.Message):
         run: Global___WantedRun | None = ...,
         node_hostname: _builtins.str = ...,
         earlier_attempts: _builtins.int = ...,
+        turn: Global___Task.Turn.ValueType = ...,
+        proof: Global___Proof | None = ...,
+        fallback: Global___Fallback | None = ...,
+        falls_back: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Task: _TypeAlias = Task  # noqa: Y015
+
+@_typing.final
+class Fallback(_message.Message):
+    """The release that a slot takes again if its update fails."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RELEASE_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    release: _builtins.bytes
+    """a `Rollout.Held.id`"""
+    data: _builtins.str
+    """a local volume or folder that both releases write"""
+    def __init__(
+        self,
+        *,
+        release: _builtins.bytes = ...,
+        data: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "release", b"release"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Fallback: _TypeAlias = Fallback  # noqa: Y015
+
+@_typing.final
+class Proof(_message.Message):
+    """What the tasks before a task could do, and whether it has shown the same. The leader writes it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BEFORE_FIELD_NUMBER: _builtins.int
+    NAMED_BEFORE_FIELD_NUMBER: _builtins.int
+    REQUIRED_FIELD_NUMBER: _builtins.int
+    AWAITED_PORTS_FIELD_NUMBER: _builtins.int
+    PROVEN_AT_FIELD_NUMBER: _builtins.int
+    OVERDUE_AT_FIELD_NUMBER: _builtins.int
+    WITHHELD_FIELD_NUMBER: _builtins.int
+    required: _builtins.bool
+    """clients depend on it, so time alone does not prove the task"""
+    withheld: _builtins.bool
+    """it gets no traffic until it is proven, because other tasks serve"""
+    @_builtins.property
+    def before(self) -> Global___Sockets: ...
+    @_builtins.property
+    def named_before(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the targets of their routes and published ports"""
+
+    @_builtins.property
+    def awaited_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def proven_at(self) -> _timestamp_pb2.Timestamp: ...
+    @_builtins.property
+    def overdue_at(self) -> _timestamp_pb2.Timestamp:
+        """when the wait reached its limit; unset before that, and once it is proven"""
+
+    def __init__(
+        self,
+        *,
+        before: Global___Sockets | None = ...,
+        named_before: _abc.Iterable[_builtins.int] | None = ...,
+        required: _builtins.bool = ...,
+        awaited_ports: _abc.Iterable[_builtins.int] | None = ...,
+        proven_at: _timestamp_pb2.Timestamp | None = ...,
+        overdue_at: _timestamp_pb2.Timestamp | None = ...,
+        withheld: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["before", b"before", "overdue_at", b"overdue_at", "proven_at", b"proven_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_ports", b"awaited_ports", "before", b"before", "named_before", b"named_before", "overdue_at", b"overdue_at", "proven_at", b"proven_at", "required", b"required", "withheld", b"withheld"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Proof: _TypeAlias = Proof  # noqa: Y015
+
+@_typing.final
+class Sockets(_message.Message):
+    """The TCP ports of a task's own processes. All lists are sorted, and only `closed_ports` ever loses a port."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORTS_FIELD_NUMBER: _builtins.int
+    CLOSED_PORTS_FIELD_NUMBER: _builtins.int
+    REACHED_PORTS_FIELD_NUMBER: _builtins.int
+    LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
+    DECIDE_FIELD_NUMBER: _builtins.int
+    OPENED_AFTER_S_FIELD_NUMBER: _builtins.int
+    decide: _builtins.bool
+    """the container has no health check, and its node can read its sockets"""
+    opened_after_s: _builtins.int
+    """how long it took to open its ports, by the manager's clock"""
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """it has listened there, on an address that others can reach"""
+
+    @_builtins.property
+    def closed_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """those of `ports` that it closed soon after it had opened them"""
+
+    @_builtins.property
+    def reached_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """those of `ports` to which others have connected"""
+
+    @_builtins.property
+    def loopback_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """it has listened there on a loopback address"""
+
+    def __init__(
+        self,
+        *,
+        ports: _abc.Iterable[_builtins.int] | None = ...,
+        closed_ports: _abc.Iterable[_builtins.int] | None = ...,
+        reached_ports: _abc.Iterable[_builtins.int] | None = ...,
+        loopback_ports: _abc.Iterable[_builtins.int] | None = ...,
+        decide: _builtins.bool = ...,
+        opened_after_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "decide", b"decide", "loopback_ports", b"loopback_ports", "opened_after_s", b"opened_after_s", "ports", b"ports", "reached_ports", b"reached_ports"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Sockets: _TypeAlias = Sockets  # noqa: Y015
 
 @_typing.final
 class VirtualIp(_message.Message):
@@ -1292,10 +1460,13 @@ class UpdateStatus(_message.Message):
     COMPLETED_AT_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     RESUMED_AT_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
     state: Global___UpdateStatus.State.ValueType
     message: _builtins.str
+    failed: _builtins.bool
+    """it is paused because tasks failed"""
     ignores_budget: _builtins.bool
     """a user has let this update exceed disruption budgets"""
     blocked_by: _builtins.str
@@ -1316,12 +1487,13 @@ class UpdateStatus(_message.Message):
         completed_at: _timestamp_pb2.Timestamp | None = ...,
         message: _builtins.str = ...,
         resumed_at: _timestamp_pb2.Timestamp | None = ...,
+        failed: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "resumed_at", b"resumed_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_by", b"blocked_by", "completed_at", b"completed_at", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -497,6 +497,8 @@ class UpdateConfig(_message.Message):
     ORDER_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
     ALLOW_OVERLAP_FIELD_NUMBER: _builtins.int
+    LISTEN_TIMEOUT_FIELD_NUMBER: _builtins.int
+    ONLY_PAUSES_FIELD_NUMBER: _builtins.int
     parallelism: _builtins.int
     """tasks at once; 0: all"""
     failure_action: Global___UpdateConfig.FailureAction.ValueType
@@ -505,6 +507,8 @@ class UpdateConfig(_message.Message):
     order: Global___UpdateConfig.Order.ValueType
     allow_overlap: _builtins.bool
     """start first even if the old and the new task write one local volume or folder"""
+    only_pauses: _builtins.bool
+    """FAILURE_ACTION_PAUSE was asked for by name, so a slot that fails does not take its earlier release again."""
     @_builtins.property
     def delay(self) -> _duration_pb2.Duration:
         """between batches"""
@@ -517,6 +521,10 @@ class UpdateConfig(_message.Message):
     def canary(self) -> Global___Share:
         """update only these tasks until the change is promoted; unset: all"""
 
+    @_builtins.property
+    def listen_timeout(self) -> _duration_pb2.Duration:
+        """How long a new task without a health check has to listen where the old ones did. 0: it need not. Only of `update`."""
+
     def __init__(
         self,
         *,
@@ -528,10 +536,12 @@ class UpdateConfig(_message.Message):
         order: Global___UpdateConfig.Order.ValueType = ...,
         canary: Global___Share | None = ...,
         allow_overlap: _builtins.bool = ...,
+        listen_timeout: _duration_pb2.Duration | None = ...,
+        only_pauses: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "delay", b"delay", "monitor", b"monitor"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "delay", b"delay", "listen_timeout", b"listen_timeout", "monitor", b"monitor"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_overlap", b"allow_overlap", "canary", b"canary", "delay", b"delay", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "monitor", b"monitor", "order", b"order", "parallelism", b"parallelism"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_overlap", b"allow_overlap", "canary", b"canary", "delay", b"delay", "failure_action", b"failure_action", "listen_timeout", b"listen_timeout", "max_failure_ratio", b"max_failure_ratio", "monitor", b"monitor", "only_pauses", b"only_pauses", "order", b"order", "parallelism", b"parallelism"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -165,6 +165,7 @@ def resumed(service: Service, who: str, at: Timestamp) -> Service:
     running = _RESUMED[state]
     changed.update_status.state = running
     changed.update_status.resumed_at.CopyFrom(at)
+    changed.update_status.failed = False
     changed.update_status.message = f"{_WORDS[running]} resumed by {who or 'a user'}"
     return changed
 
@@ -177,6 +178,7 @@ def past_budget(view: View, service: Service, at: Timestamp) -> Service:
     changed.update_status.ignores_budget = True
     changed.update_status.blocked_by = ""
     changed.update_status.resumed_at.CopyFrom(at)
+    changed.update_status.failed = False
     return changed
 
 

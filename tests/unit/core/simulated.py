@@ -20,6 +20,7 @@ from swarm_api.objects_pb2 import (
     Task,
     TaskStatus,
 )
+from swarm_api.releases import RELEASE
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import NodeAvailability, Share, TaskState
@@ -148,7 +149,7 @@ class SimulatedCluster:
         self._dirty: set[str] = set()
         self._new_leaders = new_leaders
         self._is_new_leader = True
-        self.put(Cluster(id="cluster"))
+        self.put(Cluster(id="cluster", version=str(RELEASE)))
         for node_id in node_ids:
             self.add_node(node_id)
 

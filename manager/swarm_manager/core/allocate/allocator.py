@@ -22,7 +22,7 @@ from swarm_api.objects_pb2 import (
 )
 from swarm_api.spec.networks import OVERLAY, is_macvlan
 from swarm_api.states import is_at_rest, is_standalone
-from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
+from swarm_api.types_pb2 import TASK_STATE_PENDING, TASK_STATE_RUNNING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
 from swarm_manager.core.allocate.fixed_addresses import (
@@ -248,7 +248,8 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
         )
         return "", f"Network {name} has no subnet: {reason}."
     if fixed := fixed_address_of(network, task):
-        claims_at_start = is_at_rest(task) and may_share_addresses(txn, task)
+        awaits_turn = task.turn and task.desired_state < TASK_STATE_RUNNING
+        claims_at_start = awaits_turn or (is_at_rest(task) and may_share_addresses(txn, task))
         if claims_at_start or take_over(txn, network, fixed.address):
             return fixed.address, ""
         return "", f"Its address {fixed.address} in network {name} is still in use by another task."

@@ -11,7 +11,12 @@ from swarm_api.types_pb2 import TASK_STATE_STARTING
 from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import kept_logs_assignments
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
-from swarm_manager.core.dispatch.network_part import default_hostname, has_names, names_unready_tasks
+from swarm_manager.core.dispatch.network_part import (
+    default_hostname,
+    has_names,
+    is_unproven_member,
+    names_unready_tasks,
+)
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
 from swarm_manager.core.dispatch.task_part import as_sent, is_kept
 from swarm_manager.core.floating.holders import floating_addresses
@@ -147,7 +152,7 @@ def _networks_of_task(view: View, before: Task | None, after: Task | None) -> se
 
 def _networks_with_other_names(view: View, before: Task, after: Task) -> set[str]:
     """Return the task's networks if its names have changed. The ingress network, which all nodes share, has none."""
-    if (has_names(before), default_hostname(before)) == (has_names(after), default_hostname(after)):
+    if all(fact(before) == fact(after) for fact in (has_names, default_hostname, is_unproven_member)):
         return set()
     networks = (view.networks.get(attachment.network_id) for attachment in after.networks)
     return {network.id for network in networks if network and not network.spec.ingress}

@@ -40,6 +40,7 @@ from swarm_manager.core.state.objects import (
     has_started,
     is_assigned,
     is_serving,
+    is_withheld,
     node_ports,
     published_ports,
     stack_of,
@@ -151,6 +152,11 @@ def has_names(task: Task) -> bool:
     return task.desired_state == TASK_STATE_RUNNING or task.status.state >= TASK_STATE_STARTING
 
 
+def is_unproven_member(task: Task) -> bool:
+    """Say whether only its proof keeps traffic from the task. It may not listen until its fellows have found it."""
+    return is_withheld(task) and task.status.state == task.desired_state == TASK_STATE_RUNNING and has_names(task)
+
+
 def default_hostname(task: Task) -> str:
     """Return the host name that Docker gave a started container without one: the beginning of its id."""
     if task.spec.container.hostname or not has_started(task):
@@ -177,6 +183,8 @@ def _endpoint(view: View, network: Network, task_id: str, *, names_unready: bool
         slot=task.slot,
     )
     item.unready = names_unready and not item.serving and has_names(task) and not _names_await_health(view, task)
+    if names_unready and is_unproven_member(task):
+        item.unready = item.unproven = True
     if item.serving or item.unready:
         item.hostname = _hostname_of(view, task)
     return Assignment(endpoint=item)

@@ -69,12 +69,13 @@ def task_part(view: View, node_id: str, before: TaskPart, data_version: object) 
 
 
 def as_sent(task: Task, hostname: str = "") -> Task:
-    """The task as its node is sent it, without `status` and `meta`; of one that has ended, only that."""
+    """The task as its node is sent it, without `status`, `meta` and `proof`; of one that has ended, only that."""
     if not is_live(task):
         return Task(id=task.id, desired_state=TASK_STATE_SHUTDOWN, status=TaskStatus(state=task.status.state))
     sent = copy_of(task)
     sent.ClearField("status")
     sent.ClearField("meta")
+    sent.ClearField("proof")
     sent.node_hostname = hostname
     return sent
 

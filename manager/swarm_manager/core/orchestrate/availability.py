@@ -6,19 +6,21 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.schedule.pipeline import waits_for_node
+from swarm_manager.core.state.objects import is_assigned, is_live, was_proven
 from swarm_manager.core.state.times import ns
 
 
 def runs(reconciler: ServiceReconciler, slot: Slot) -> bool:
-    """Say whether a task of the slot runs and is healthy at this moment."""
-    return any(reconciler.is_running(task) and not task.status.container.exited for task in slot.wanted())
+    """Say whether a task of the slot is proven at this moment."""
+    return any(map(reconciler.is_running, slot.wanted()))
 
 
 def is_down(reconciler: ServiceReconciler, slot: Slot) -> bool:
     """Say whether the service has lost this slot. After a crash it is back only when its task has run for a while.
 
-    A slot that was just added or never had a node is no loss: its task may need the room that old tasks take.
+    A slot that was just added or finds no node is no loss: its task may need the room that old tasks take. But one
+    that waits for the node with its data is, because the other members may be all that is left of a quorum.
     """
     wanted = slot.wanted()
     newest = wanted[-1]
@@ -27,7 +29,7 @@ def is_down(reconciler: ServiceReconciler, slot: Slot) -> bool:
     if not any(map(is_assigned, slot.tasks.values())):
         return False
     if not runs(reconciler, slot):
-        return True
+        return reconciler.has_local_data or not waits_for_node(newest)
     probation = probation_ns(reconciler.txn, wanted[0], reconciler.differs_from(wanted[0]))
     return bool(probation) and reconciler.must_wait(running_since_ns(wanted[0]) + probation)
 
@@ -43,7 +45,7 @@ def was_failing(reconciler: ServiceReconciler, slot: Slot, at_ns: int) -> bool:
     if then.status.unready and ns(then.status.readiness_changed_at) <= at_ns:
         return True
     probation = probation_ns(reconciler.txn, then, reconciler.differs_from(then))
-    has_run = then.status.HasField("running_since")
+    has_run = was_proven(then)
     return bool(probation) and (not has_run or running_since_ns(then) + probation > at_ns)
 
 
@@ -55,4 +57,4 @@ def awaits_readiness(slot: Slot) -> bool:
 
 
 def _is_first_start(task: Task) -> bool:
-    return is_live(task) and not (task.replaces or task.status.unready or task.status.HasField("running_since"))
+    return is_live(task) and not (task.replaces or task.status.unready or was_proven(task))

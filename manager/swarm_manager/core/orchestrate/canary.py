@@ -101,5 +101,6 @@ def promote(service: Service, who: str, at: Timestamp) -> None:
     status = service.update_status
     status.state = UpdateStatus.STATE_UPDATING
     status.resumed_at.CopyFrom(at)
+    status.failed = False
     status.ClearField("completed_at")
     status.message = f"canary promoted by {who or 'a user'}, update in progress"

@@ -33,6 +33,7 @@ from swarm_api.types_pb2 import (
     NODE_STATE_READY,
     NODE_STATE_UNKNOWN,
     TASK_STATE_ASSIGNED,
+    TASK_STATE_READY,
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
 )
@@ -47,7 +48,7 @@ from swarm_manager.core.schedule.copies import BLOCKED
 from swarm_manager.core.schedule.folder_ties import holds_slots
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import copy_of, is_live, node_ports
+from swarm_manager.core.state.objects import copy_of, is_live, is_serving, node_ports
 from swarm_manager.core.state.snapshot import View
 
 #: In a dirty set: a task ended or was deleted, which freed resources, an address, a port or a dependency.
@@ -168,7 +169,18 @@ def _only_starts(event: Event, view: View) -> bool:
         return False
     if newly_written(new) or is_standalone(new):
         return False
-    return new.status.state < TASK_STATE_STARTING or not _is_waited_for(new, view)
+    if new.status.state < TASK_STATE_STARTING:
+        return new.status.state < TASK_STATE_READY or not (new.turn or new.predecessors)
+    return not (_concerns_proofs(old, new, view) or _is_waited_for(new, view))
+
+
+def _concerns_proofs(old: Task, new: Task, view: View) -> bool:
+    """Say whether the report may prove the task, or change whether its unproven fellows get traffic."""
+    if new.HasField("proof"):
+        return True
+    if not new.status.container.HasField("sockets") or is_serving(old) == is_serving(new):
+        return False
+    return any(task.HasField("proof") for task in view.tasks_of_service(new.service_id).values())
 
 
 def _is_waited_for(task: Task, view: View) -> bool:

@@ -4,7 +4,7 @@ A node cannot tell a service that has given up a mount from one that shares it o
 them, its tasks look the same.  So the new task carries their ids, and its node starts it when their containers have
 ended (the worker's `core/one_writer.py`).
 
-They are stopped at once, ahead of their update.  That update may itself wait for the new task, as when two services
+They are stopped once it is prepared, ahead of their update.  That may itself wait for the new task, as when services
 swap their volumes, or one depends on the other.
 """
 
@@ -17,7 +17,7 @@ from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.releases import held_revisions, release_of_task, specs_until
@@ -64,8 +64,10 @@ def _hand_over(txn: PlanningTransaction, old: Task, heirs: list[Task], new_ids: 
 
 
 def stop_predecessors(txn: PlanningTransaction, service_id: str) -> None:
-    """Stop the tasks that those of this service wait for."""
-    for task_id in sorted({key for task in txn.tasks_of_service(service_id).values() for key in task.predecessors}):
+    """Stop the tasks that the prepared ones of this service wait for."""
+    heirs = (task for task in txn.tasks_of_service(service_id).values() if task.predecessors)
+    prepared = (task for task in heirs if task.status.state >= TASK_STATE_READY and is_live(task))
+    for task_id in sorted({key for task in prepared for key in task.predecessors}):
         if (old := txn.tasks.get(task_id)) is not None and is_live(old):
             txn.set_desired(old, TASK_STATE_SHUTDOWN)
 

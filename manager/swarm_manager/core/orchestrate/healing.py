@@ -1,8 +1,10 @@
 """Keeps one slot running: replaces tasks that ended, were lost or must leave their node."""
 
-from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
 from swarm_api.spec._disconnect import stops_on_disconnect
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_ORPHANED,
@@ -16,13 +18,18 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.budget import Blocked, blocked
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
-from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
+from swarm_manager.core.orchestrate.found_data import has_started
+from swarm_manager.core.orchestrate.outages import add_stand_in, may_run_on, settle_stand_in
+from swarm_manager.core.orchestrate.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.orchestrate.slot_release import kept_revision
+from swarm_manager.core.orchestrate.spec_changes import monitor_ns
+from swarm_manager.core.orchestrate.turns import can_take_over, claim_for_start
 from swarm_manager.core.schedule.network_faults import should_move
-from swarm_manager.core.state.objects import is_healthy, is_live
+from swarm_manager.core.schedule.pipeline import outgoing_task
+from swarm_manager.core.state.objects import is_live, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -33,8 +40,9 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     """Take the next step in a slot of a replicated service."""
     if _is_quiet(reconciler, slot, rules):
         return
-    settle_stand_in(reconciler, slot)
-    _replace_lost(reconciler, slot, rules)
+    settle_stand_in(reconciler, slot, is_outdated)
+    _settle_turn(reconciler, slot, rules)
+    _replace_lost(reconciler, slot, rules, is_outdated)
     _release_volumes(reconciler, slot, rules)
     _replace_ended(reconciler, slot, is_outdated)
     _move_from_node(reconciler, slot, rules, is_outdated)
@@ -76,18 +84,26 @@ def replace(
     order: UpdateConfig.Order.ValueType,
     *,
     is_update: bool = False,
+    turn: Task.Turn.ValueType = Task.TURN_NONE,
 ) -> Task:
     """Create a new task in the slot for the old one, which stops before or after the new one runs.
 
-    `is_update`: see `ServiceReconciler.create`.
+    `is_update`: see `ServiceReconciler.create`. With a `turn`, an old task that works stops first only later.
     """
     wanted = slot.wanted()
     if len(wanted) > 1 and wanted[-1].id == old.id:  # a replacement that has not taken over yet, and never will
         reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
         old = wanted[-2]
     if order == UpdateConfig.ORDER_STOP_FIRST:
+        if turn and reconciler.knows_turns_and_proofs and _is_under_way(reconciler.txn, old):
+            return reconciler.create(slot, replaces=old, is_update=is_update, turn=turn)
         old = reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     return reconciler.create(slot, replaces=old, is_update=is_update)
+
+
+def _is_under_way(view: View, task: Task) -> bool:
+    """Say whether the task works, or may be about to."""
+    return has_started(task) and not (task.status.container.exited or view.node_is_gone(task.node_id))
 
 
 def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:
@@ -103,12 +119,12 @@ def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:
 
 
 def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
-    """Stop the old task once its replacement runs; let a prepared replacement start once nothing blocks it."""
+    """Stop the old task once its replacement is proven; let a prepared replacement start once nothing blocks it."""
     wanted = slot.wanted()
     if not wanted:
         return
     newest = wanted[-1]
-    if is_healthy(newest):
+    if len(wanted) > 1 and _has_taken_over(reconciler, wanted[0], newest):
         service = reconciler.service
         is_forced = service.rebalance_ignores_budget if newest.moved else service.update_status.ignores_budget
         for old in wanted[:-1]:
@@ -117,11 +133,45 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
                 reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     for task in slot.wanted():
         is_needed = task.id == newest.id or reconciler.is_held(task)
-        if is_needed and task.desired_state < TASK_STATE_RUNNING and is_live(task) and reconciler.may_run(slot, task):
-            reconciler.set_desired(slot, task, TASK_STATE_RUNNING)
+        is_due = is_needed and task.desired_state < TASK_STATE_RUNNING and is_live(task)
+        if is_due and reconciler.may_run(slot, task) and claim_for_start(reconciler, slot, task):
+            reconciler.set_desired(slot, slot.tasks[task.id], TASK_STATE_RUNNING)
 
 
-def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
+def _has_taken_over(reconciler: ServiceReconciler, old: Task, new: Task) -> bool:
+    """Say whether the new task is proven. A new release without a health check must also stay up for a moment."""
+    if not is_proven(new):
+        return False
+    if not new.status.container.sockets.decide or reconciler.is_outdated(new) or not reconciler.is_outdated(old):
+        return True
+    return reconciler.has_worked_for(min(MOMENT_NS, monitor_ns(reconciler.service)))
+
+
+def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
+    """Withdraw a successor that waits in vain, or stop the task that has to leave its node for it."""
+    txn, successor = reconciler.txn, slot.newest()
+    if successor is None or not is_live(successor) or (old := outgoing_task(txn, successor)) is None:
+        return
+    is_move, stay = successor.turn == Task.TURN_OF_MOVE, rules.verdict(txn, old)
+    if rules.verdict(txn, successor) is Stay.LOST or (is_move and stay is Stay.MAY_STAY):
+        reconciler.set_desired(slot, successor, TASK_STATE_SHUTDOWN)
+    elif stay is Stay.MUST_LEAVE and not eviction_blocked(txn, old):
+        # Whoever empties a node has agreed that what fits nowhere else goes down.
+        is_stranded = bool(successor.status.waiting_for) and _is_evicted(txn, rules, old)
+        must_stop = is_stranded and order_of_moving(reconciler) == UpdateConfig.ORDER_STOP_FIRST
+        if must_stop or (is_move and can_take_over(txn, successor, old)):
+            reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
+
+
+def _is_evicted(view: View, rules: NodeRules, task: Task) -> bool:
+    """Say whether a task that must leave does so because of its node, rather than a new placement of its service."""
+    node = view.nodes[task.node_id]
+    if node.spec.availability == NODE_AVAILABILITY_DRAIN or rules.keep_task(node, task):
+        return True
+    return not NodeRules(Service(spec=ServiceSpec(task=task.spec))).allow(node)
+
+
+def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdated: Test) -> None:
     """Replace tasks on nodes that are down or removed. One that may run on gets a stand-in (see `outages`)."""
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
     is_evicted = any(_leaves_with_partner(reconciler.txn, task) for task in lost)  # a move is no restart
@@ -135,7 +185,7 @@ def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -
         if lost:
             _bridge_update(reconciler, slot, lost[0])
     elif len(slot.wanted()) == 1:
-        reconciler.create(slot, replaces=lost[0]).stands_in = True
+        add_stand_in(reconciler, slot, lost[0], is_outdated)
 
 
 def _release_volumes(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
@@ -148,7 +198,8 @@ def _replace_now(reconciler: ServiceReconciler, slot: Slot, tasks: list[Task]) -
     for task in tasks:
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if tasks and not slot.wanted():
-        reconciler.create(slot, replaces=tasks[-1])
+        has_awaited_turn = tasks[-1].turn and tasks[-1].replaces == tasks[0].id
+        reconciler.create(slot, replaces=tasks[0] if has_awaited_turn else tasks[-1])
 
 
 def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test) -> None:
@@ -182,7 +233,7 @@ def _bridge_update(reconciler: ServiceReconciler, slot: Slot, old: Task, start_a
     if kept_revision(reconciler.txn, reconciler.service, slot.key[0], old) is None:
         return
     (successor,) = wanted
-    is_starting = successor.replaces == old.id and successor.status.state < TASK_STATE_RUNNING
+    is_starting = successor.replaces == old.id and not was_proven(successor)
     if not is_starting or reconciler.is_outdated(successor):
         return
     relinked = reconciler.txn.copy_task(successor)
@@ -209,9 +260,9 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
         return
     if len(wanted) > 1:
         reconciler.set_desired(slot, newest, TASK_STATE_SHUTDOWN)
-        was_moved, newest = newest.moved, wanted[-2]
+        was_moved, newest = newest.moved or newest.turn, wanted[-2]
         if was_moved and rules.verdict(reconciler.txn, newest) is Stay.MAY_STAY:
-            return  # only rebalancing wanted the move: the old task stays where it is
+            return  # only the successor had to leave: the old task stays where it is
     if _leaves_with_partner(reconciler.txn, newest):
         return
     order = order_of_moving(reconciler)
@@ -220,7 +271,9 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
-        replace(reconciler, slot, newest, order).evades_network_fault = has_fault
+        is_tied = reconciler.has_local_data and _is_evicted(reconciler.txn, rules, newest)
+        turn = Task.TURN_NONE if is_tied or newest.of_job else Task.TURN_OF_MOVE
+        replace(reconciler, slot, newest, order, turn=turn).evades_network_fault = has_fault
 
 
 def _leaves_with_partner(view: View, task: Task) -> bool:

@@ -28,8 +28,9 @@ from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.own_dependencies import taken_back
+from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.rebalance import rebalance_waits_for
-from swarm_manager.core.orchestrate.reconciler import Slot, Test, is_end_awaited, restart_policy, slot_key
+from swarm_manager.core.orchestrate.reconciler import Slot, Test, created_ns, is_end_awaited, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.orchestrate.start_order import update_waits_for
@@ -37,7 +38,7 @@ from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, ti
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
 from swarm_manager.core.schedule.pipeline import waits_for_node
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 
@@ -47,6 +48,7 @@ STABLE_NS = SECOND_NS // 2
 STABLE_AFTER_CRASH_NS = 5 * SECOND_NS
 #: Tasks that crash one after the other, each within this time, are a crash loop.
 CRASH_LOOP_NS = 60 * SECOND_NS
+_FALLBACK_NS = 60 * SECOND_NS
 
 _UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
@@ -135,7 +137,7 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         paused=sum(view.is_known_to_run(task) and task.status.container.paused for task in current_idle),
         completed=sum(task.status.state == TASK_STATE_COMPLETE for task in idle),
         finished=ends.count(TASK_STATE_COMPLETE),
-        failed=len(ends) - ends.count(TASK_STATE_COMPLETE),
+        failed=len(ends) - ends.count(TASK_STATE_COMPLETE) + sum(map(is_overdue, current_idle)),
         misplaced=_misplaced(view, service, wanted),
         waiting_for=service.planning_error
         or _waiting_for(view, current_idle)
@@ -150,7 +152,7 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
             found.waiting_for = found.waiting_for or why
     found.verdict, found.reason = _verdict(service, found, len(wanted))
     spares_old_tasks = found.up_to_date < found.running < found.wanted and any(map(waits_for_node, current_idle))
-    if service.update_status.state in _UNDER_WAY and spares_old_tasks:
+    if service.update_status.state in _UNDER_WAY and spares_old_tasks and len(current) < found.wanted:
         kind = "update" if service.update_status.state == UpdateStatus.STATE_UPDATING else "rollback"
         found.reason = f"{found.reason.rstrip('.')}. The {kind} waits for it, unless you raise --{kind}-parallelism."
     if service.update_status.state in _UNDER_WAY and service.update_status.blocked_by:
@@ -160,7 +162,17 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason
     _note_lost_data(view, current_idle, found, now_ns)
+    _note_fallback(view, idle, found, now_ns)
     return found
+
+
+def _note_fallback(view: View, idle: list[Task], found: ServiceProgress, now_ns: int) -> None:
+    """Hold the verdict on a failed update back for a while, so that the earlier release serves when a wait ends."""
+    returning = (task for task in idle if task.falls_back and is_live(task) and not was_proven(task))
+    task = min((task for task in returning if now_ns < created_ns(task) + _FALLBACK_NS), key=slot_key, default=None)
+    if task is not None and found.verdict == found.VERDICT_UPDATE_PAUSED:
+        found.verdict = found.VERDICT_WAITING
+        found.reason = found.waiting_for = f"{_place(view, task)} starts the earlier version again; {found.reason}"
 
 
 def _note_lost_data(view: View, current: list[Task], found: ServiceProgress, now_ns: int) -> None:
@@ -197,8 +209,7 @@ def _has_failed(found: ServiceProgress) -> bool:
 
 
 def _runs(view: View, task: Task) -> bool:
-    status = task.status
-    return view.is_known_to_run(task) and not (status.unready or status.container.paused or status.container.exited)
+    return view.is_known_to_run(task) and is_proven(task) and not task.status.container.paused
 
 
 def _slots_wanted(view: View, service: Service, wanted: list[Task]) -> int:
@@ -237,8 +248,8 @@ def probation_ns(view: View, task: Task, is_outdated: Test) -> int:
 
 
 def running_since_ns(task: Task) -> int:
-    """When the task began to run; if it never did, when it reached its state."""
-    return ns(task.status.running_since) or ns(task.status.timestamp)
+    """When the task began to work; if it never did, when it began to run or reached its state."""
+    return proven_since_ns(task)
 
 
 def _on_probation(view: View, settling: list[Task], is_outdated: Test) -> str:
@@ -270,6 +281,9 @@ def _waiting_for(view: View, wanted: list[Task]) -> str:
     waiting = (t for t in wanted if not view.is_known_to_run(t) and t.status.state != TASK_STATE_COMPLETE)
     unready = [task for task in wanted if task.status.unready and not view.node_is_gone(task.node_id)]
     task = min(unready or waiting, key=lambda t: (t.slot, t.node_id, t.id), default=None)
+    unproven = min((t for t in wanted if view.is_known_to_run(t) and awaits_proof(t)), key=slot_key, default=None)
+    if unproven is not None and not unready:
+        return f"{_place(view, unproven)} {missing_proof(unproven)}"
     if task is None:
         return ""
     if unready:

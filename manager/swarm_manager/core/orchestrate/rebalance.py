@@ -37,7 +37,7 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, c
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
 from swarm_manager.core.schedule.volumes import has_local_volumes
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_healthy
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -195,7 +195,7 @@ class _Rebalancing:
             return False
         if not all(map(self._is_up_to_date, oldest)):
             return False
-        if not (self._service.rebalance_ignores_budget or all(map(is_healthy, oldest))):
+        if not (self._service.rebalance_ignores_budget or all(map(is_proven, oldest))):
             return False
         moving = self._moving()
         return all(len(slot.wanted()) < 2 for slot in self._reconciler.slots.values() if slot not in moving)

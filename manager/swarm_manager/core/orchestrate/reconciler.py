@@ -4,19 +4,22 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task, Volume
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, SpecRevision, Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
-from swarm_manager.core.orchestrate.slot_release import kept_revision
+from swarm_manager.core.orchestrate.proofs import Witnesses
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
+from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.schedule.volumes import has_local_data
-from swarm_manager.core.state.objects import is_assigned, is_healthy, is_live
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, timestamp
@@ -35,7 +38,7 @@ class Slot:
     tasks: dict[str, Task] = field(default_factory=dict)
 
     def wanted(self) -> list[Task]:
-        """The tasks that should run, oldest first: none, one, or two while a replacement starts first."""
+        """The tasks that should run, oldest first: none, one, or two until a replacement has taken over."""
         wanted = [task for task in self.tasks.values() if task.desired_state <= TASK_STATE_RUNNING]
         return wanted if len(wanted) < 2 else sorted(wanted, key=lambda t: (self._depth(t), created_ns(t), t.id))
 
@@ -88,6 +91,7 @@ class ServiceReconciler:
         self.stable = stable_side(service) if has_stable_side else None
         self._releases: dict[int, bytes] = {}
         self._templates: dict[int, Task] = {}
+        self._witnesses = Witnesses(txn, service)
         for task_id, task in txn.tasks_of_service(service.id).items():
             self.slot(slot_key(task)).tasks[task_id] = task
 
@@ -100,6 +104,21 @@ class ServiceReconciler:
     def is_unstable(self) -> Test:
         """Whether a task does not match the spec for tasks outside the canary."""
         return outdated_test(self.txn, self.stable or self.service)
+
+    @cached_property
+    def knows_turns_and_proofs(self) -> bool:
+        """Whether every leader knows them. One of 0.4 would run both tasks of a slot, and never prove one."""
+        return cluster_version(self.txn.cluster) >= Release(0, 5)
+
+    @cached_property
+    def _first_proof_ns(self) -> int | None:
+        tasks = (task for slot in self.slots.values() for task in slot.wanted())
+        working = (task for task in tasks if self.is_running(task) and not self.is_outdated(task))
+        return min(map(proven_since_ns, working), default=None)
+
+    def has_worked_for(self, duration_ns: int) -> bool:
+        """Say whether a task of the present spec has been proven for so long."""
+        return self._first_proof_ns is not None and not self.must_wait(self._first_proof_ns + duration_ns)
 
     @cached_property
     def anonymous_volumes(self) -> dict[SlotKey, dict[str, Volume]]:
@@ -164,8 +183,8 @@ class ServiceReconciler:
         return [self.slots[key] for key in sorted(self.slots)]
 
     def is_running(self, task: Task) -> bool:
-        """Whether the task runs on a node that is up; on one that is down it only keeps its last state."""
-        return is_healthy(task) and not self.txn.node_is_gone(task.node_id)
+        """Whether the task is proven, on a node that is up; on one that is down it only keeps its last state."""
+        return is_proven(task) and not self.txn.node_is_gone(task.node_id)
 
     # Operations
 
@@ -177,20 +196,29 @@ class ServiceReconciler:
         iteration: int | None = None,
         *,
         is_update: bool = False,
+        turn: Task.Turn.ValueType = Task.TURN_NONE,
+        revision: SpecRevision | None = None,
     ) -> Task:
         """Create a task in the slot. Its desired state is RUNNING, or READY until it may run (see `may_run`).
 
         `iteration`: of a job; by default that of the task it replaces.
         `is_update`: the task gets the current spec. Otherwise the slot keeps its release, or its side of a canary.
+        `revision`: the earlier spec that the task gets instead.
         """
         txn = self.txn
-        task = txn.copy_task(self._template(slot, replaces, is_update=is_update), new_id=next(txn.fresh_ids))
+        template = self._template(slot, replaces, revision, is_update=is_update)
+        task = txn.copy_task(template, new_id=next(txn.fresh_ids))
+        task.turn = turn
         task.slot, task.node_id = slot.key
         if volumes := self.anonymous_volumes.get(slot.key):
             inherit(task, volumes.values())
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration
+            if self.release_of(task) == self.release_of(replaces) and fallback_revision(txn, self.service, replaces):
+                task.fallback.CopyFrom(replaces.fallback)
+        if self.knows_turns_and_proofs and (proof := self._witnesses.proof_for(task, replaces)) is not None:
+            task.proof.CopyFrom(proof)
         if iteration:
             task.job_iteration.index = iteration
         if start_after_ns > txn.now_ns:
@@ -200,17 +228,17 @@ class ServiceReconciler:
         txn.put(OBJECT_KIND_TASK, task)
         return task
 
-    def _template(self, slot: Slot, replaces: Task | None, *, is_update: bool) -> Task:
-        side = self.service if is_update else self._kept_side(slot, replaces)
+    def _template(self, slot: Slot, replaces: Task | None, revision: SpecRevision | None, *, is_update: bool) -> Task:
+        side = self.service if is_update else self._kept_side(slot, replaces, revision)
         version = side.spec_version.index
         if version not in self._templates:
             self._templates[version] = task_template(self.txn, side)
         return self._templates[version]
 
-    def _kept_side(self, slot: Slot, replaces: Task | None) -> Service:
-        if self.stable is not None:
+    def _kept_side(self, slot: Slot, replaces: Task | None, revision: SpecRevision | None) -> Service:
+        if self.stable is not None and revision is None:
             return self.stable if replaces is None or self.is_outdated(replaces) else self.service
-        revision = kept_revision(self.txn, self.service, slot.key[0], replaces)
+        revision = revision or kept_revision(self.txn, self.service, slot.key[0], replaces)
         if revision is None:
             return self.service
         side = side_of(self.service, revision)
@@ -244,11 +272,11 @@ class ServiceReconciler:
         return True
 
     def may_run(self, slot: Slot, task: Task) -> bool:
-        """Whether the task may start now: its delay has passed, and no other task of its slot is still stopping.
+        """Whether the task may start now: its delay has passed, and no task of its slot has yet to stop for it.
 
         Tasks on nodes that are down or removed count only if they stop on a disconnect: no one can stop the others.
         """
-        if self.must_wait(ns(task.start_after)):
+        if self.must_wait(ns(task.start_after)) or outgoing_task(self.txn, task) is not None:
             return False
         return not any(self._is_stopping(other) for other in slot.tasks.values() if other.id != task.id)
 

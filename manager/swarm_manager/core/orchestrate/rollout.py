@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.own_dependencies import with_new_releases
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
+from swarm_manager.core.orchestrate.slot_release import has_fallback
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import outdated_test
@@ -24,7 +25,7 @@ from swarm_manager.core.releases import (
     waiting_entry,
 )
 from swarm_manager.core.schedule.pipeline import waits_for_node
-from swarm_manager.core.state.objects import copy_of, is_assigned
+from swarm_manager.core.state.objects import copy_of, is_assigned, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS
 
@@ -79,7 +80,7 @@ def _pause_if_hung_and_shrinking(txn: PlanningTransaction, service: Service) -> 
     new = [task for task in wanted if not is_outdated(task)]
     hung_before_ns = txn.now_ns - _HUNG_AFTER_NS
     is_hung = any(is_assigned(task) and created_ns(task) <= hung_before_ns for task in new)
-    if is_hung and not any(task.status.HasField("running_since") for task in new):
+    if is_hung and not any(map(was_proven, new)):
         service.update_status.state = UpdateStatus.STATE_PAUSED
         service.update_status.message = "update paused: replicas were removed before any new task became healthy"
 
@@ -137,7 +138,7 @@ def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
     if is_stalled and reconciler.has_local_data:
         for held in candidates:
             _note_slots(reconciler, held, tasks)
-    in_slots = releases_of_tasks(tasks)
+    in_slots = releases_of_tasks(tasks) | {task.fallback.release for task in tasks if has_fallback(service, task)}
     return [held for held in candidates if held.id in in_slots]
 
 

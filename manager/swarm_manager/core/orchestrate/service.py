@@ -5,10 +5,10 @@ Theory of operation
     one that should run, or two while a replacement starts before the old task stops, and the history.  A task is
     never restarted; it is *replaced* by a new task in the same slot that names the old one.
 
-    There are two orders of replacement.  Stop first: the old task's desired state becomes SHUTDOWN at once; the new
-    one's is READY (it is assigned and prepared) until the old one has ended.  Start first: the new one's is RUNNING
-    at once; when it is observed running, the old one's becomes SHUTDOWN.  In both cases the next step follows from
-    the states of the tasks alone, so a new leader continues where the old one stopped.
+    There are two orders of replacement.  Stop first: the new task's desired state is READY (it is assigned and
+    prepared) until the old one has ended, and the old one's becomes SHUTDOWN when the new one can start (`turns`).
+    Start first: the new one's is RUNNING at once; when it is proven (`proofs`), the old one's becomes SHUTDOWN.  In
+    both cases the next step follows from the tasks alone, so a new leader continues where the old one stopped.
 
     Every pass is level-triggered: it compares what is wanted with what exists, and does nothing if they match.
 """
@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
+from swarm_manager.core.orchestrate.proofs import judge_proofs, withhold_traffic
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.rollout import keep_rollout
@@ -52,6 +53,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
         reap_service(txn, service_id, service)
         return
     service = allocate_service(txn, pass_on_grace(txn, service))
+    judge_proofs(txn, service)
     service = keep_rollout(txn, service)
     vacate_subnets(txn, service)
     if is_job(service.spec):
@@ -60,6 +62,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
         _keep_running_on_every_node(txn, service)
     elif not _is_settled(txn, service):
         _keep_running(txn, service)
+    withhold_traffic(txn, service)
 
 
 def _is_settled(txn: PlanningTransaction, service: Service) -> bool:

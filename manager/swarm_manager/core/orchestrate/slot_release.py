@@ -2,9 +2,13 @@
 
 A replacement gets the release of the task that it replaces.  A new slot gets the service's spec, or, while the update
 is paused or waits for a dependency, the release from before it.
+
+A task of an update names the release that its slot had as its *fallback*, which stays held until the update is over.
+The slot loses its fallback once the new release has run on their common data, because old code could damage those.
 """
 
 from swarm_api.objects_pb2 import Service, SpecRevision, Task
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
@@ -15,7 +19,7 @@ from swarm_manager.core.releases import (
     release_of,
     release_of_task,
 )
-from swarm_manager.core.state.objects import data_references, is_assigned
+from swarm_manager.core.state.objects import data_references, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
 
@@ -32,6 +36,33 @@ def kept_revision(view: View, service: Service, slot_number: int, replaces: Task
         revision = held.get(release)
     if revision is None and service.rollout.stalled:
         revision = _for_new_slot(service, slot_number)
+    return revision if revision is not None and _can_start(view, revision) else None
+
+
+def has_fallback(service: Service, task: Task) -> bool:
+    """Say whether the task's slot could still take its earlier release again."""
+    if not task.HasField("fallback") or has_run_on_data(task):
+        return False
+    return any(held.id == task.fallback.release for held in service.rollout.held)
+
+
+def has_run_on_data(task: Task) -> bool:
+    """Say whether the task has run on the data of its fallback, or has ended in a way that leaves it open."""
+    status, container = task.status, task.status.container
+    if not task.fallback.data or status.state == TASK_STATE_REJECTED:
+        return False
+    if status.HasField("running_since") or container.pid or container.exit_code or status.interrupted:
+        return True
+    was_refused = status.state == TASK_STATE_FAILED and bool(container.container_id)  # as for a mistyped command
+    return not (is_live(task) or was_refused)
+
+
+def fallback_revision(view: View, service: Service, task: Task) -> SpecRevision | None:
+    """Return the earlier spec that can take the task's place now."""
+    may_be_starting = is_live(task) and is_assigned(task) and task.desired_state >= TASK_STATE_RUNNING
+    if not has_fallback(service, task) or (task.fallback.data and may_be_starting):
+        return None
+    revision = held_revisions(service).get(task.fallback.release)
     return revision if revision is not None and _can_start(view, revision) else None
 
 

@@ -3,19 +3,32 @@
 The proposer of the change decides this and writes it into the same entry; the state machine only stores it.
 """
 
+from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import PortConfig
+from swarm_api.types_pb2 import PortConfig, UpdateConfig
 
 from swarm_manager.core.releases import is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import duration_ns, seconds_ns
 
 ROLLING_BACK = frozenset(
     {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
 )
+
+
+def config_in_force(service: Service) -> UpdateConfig:
+    """Return the settings of the service's update, or of its rollback."""
+    return service.spec.rollback if service.update_status.state in ROLLING_BACK else service.spec.update
+
+
+def monitor_ns(service: Service) -> int:
+    """Return for how long the failure of a proven task still counts against its update."""
+    config = config_in_force(service)
+    return duration_ns(config.monitor) if config.HasField("monitor") else seconds_ns(UPDATE_MONITOR_S)
 
 
 def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:

@@ -112,7 +112,7 @@ def _outcome(
         task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
     )
     has_failures = any(is_failure(task.status) or task.status.unready for task in of_update)
-    if verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and has_failures:
+    if (verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and has_failures) or update.failed:
         return FAILED
     return FAILED if verdict == ServiceProgress.VERDICT_FAILED else UNFINISHED
 

@@ -11,7 +11,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
 from swarm_manager.core.orchestrate.task_template import outdated_test
-from swarm_manager.core.state.objects import is_healthy
+from swarm_manager.core.state.objects import awaits_proof, is_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -50,11 +50,11 @@ def _holding_up(view: View, service: Service, now_ns: int, *, has_to_end: bool) 
     for task in view.tasks_of_service(service.id).values():
         if is_outdated(task) or task.job_iteration.index != service.job_iteration.index:
             continue
-        if update.state in _UNFINISHED and is_failure(task.status):
+        if update.state in _UNFINISHED and (is_failure(task.status) or awaits_proof(task)):
             yield task
         if not is_wanted(task) or task.status.state == TASK_STATE_COMPLETE:
             continue
-        is_serving = is_healthy(task) and not has_to_end
+        is_serving = is_proven(task) and not has_to_end
         crash_probation_ns = probation_ns(view, task, is_outdated)
         if crash_probation_ns and (not is_serving or now_ns < running_since_ns(task) + crash_probation_ns):
             yield view.tasks[task.replaces]

@@ -1,12 +1,13 @@
 """Rolling updates and rollbacks: replace outdated tasks, a few at a time.
 
 The tasks show how far an update is: a slot is *outdated* until its newest task matches the service's spec, then *busy*
-until that task runs and the delay has passed.  `Service.update_status` only holds what the tasks cannot show: that an
-update is in progress, since when, and whether it is paused or rolling back.
+until that task is proven and the delay has passed.  `Service.update_status` only holds what the tasks cannot show: that
+an update is in progress, since when, and whether it is paused or rolling back.
 
-A slot counts as failed if a task of the current spec, created since the update started, failed or was rejected before
-it ran or within `monitor` of running.  So does one that has been unready since such a moment.  Failures from before a
-user resumed the update do not count.
+The first slots stay busy until one of them has outlived the monitoring period without a failure (`update_failures`).
+
+With stop first, an old task that works runs on until its successor is prepared (`turns`).  That can take long, so the
+update asks again then whether it can spare the slot.  A successor that finds no node holds up no other slot.
 
 A slot that is down for any reason counts against the parallelism, so no healthy task stops while too many are down.
 Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
@@ -25,18 +26,18 @@ promoted.  They are still monitored: a replacement that fails then is a failure 
 
 from collections.abc import Iterator
 from enum import Enum
-from functools import cached_property
+from functools import cached_property, partial
 
-from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_failure, is_wanted
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
+    TASK_STATE_READY,
     TASK_STATE_REJECTED,
-    TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
     UpdateConfig,
 )
@@ -49,19 +50,25 @@ from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import order_of_moving, replace
 from swarm_manager.core.orchestrate.outages import is_left_out
+from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
+from swarm_manager.core.orchestrate.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.spec_changes import (
     AUTOMATIC_ROLLBACK,
     ROLLING_BACK,
+    config_in_force,
     is_replacing,
+    monitor_ns,
     spec_before_update,
 )
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
+from swarm_manager.core.orchestrate.turns import can_take_over
+from swarm_manager.core.orchestrate.update_failures import error_of, fails_update, fall_back, fallback_for, is_of_update
 from swarm_manager.core.routes.declared import is_routed
-from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
-from swarm_manager.core.state.objects import copy_of, is_healthy, is_live
+from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
+from swarm_manager.core.state.objects import copy_of, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 
@@ -70,6 +77,8 @@ IN_PROGRESS = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY,
 _REPLACING = IN_PROGRESS - {UpdateStatus.STATE_CANARY}
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 _USUAL_START_NS = seconds_ns(60)
+#: Each successor without a node holds addresses, and so many of them mean that the release fits nowhere.
+_MAX_WITHOUT_NODE = 16
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
 
@@ -87,6 +96,8 @@ class Update:
     def __init__(self, reconciler: ServiceReconciler) -> None:
         self._reconciler = reconciler
         self._is_outdated = reconciler.is_outdated
+        self._is_of_update = partial(is_of_update, reconciler)
+        self._is_failure = partial(fails_update, reconciler)
         self._is_budget_spent = False
         rules = NodeRules(reconciler.service)
         filled = ((slot, newest) for slot in reconciler.in_order() if (newest := slot.newest()) is not None)
@@ -95,13 +106,20 @@ class Update:
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
         self._take_step()
+        if self._status.state in _PAUSED and self._status.failed:
+            for slot, _ in self._slots:
+                fall_back(self._reconciler, slot)
+        elif self._status.state in _PAUSED:
+            self._take_turns(self._busy())
         self._note_budget()
 
     def _take_step(self) -> None:
         if not self._is_in_progress() or self._is_stopped_by_failures():
             return
-        self._stop_blocking_tasks()
-        busy = {slot.key for slot, task in self._slots if self._is_busy(slot, task)}
+        if self._make_room():
+            return
+        busy = self._busy()
+        self._take_turns(busy)
         due = list(self._due())
         if due and update_waits_for(self._reconciler.txn, self._reconciler.service):
             return
@@ -123,17 +141,68 @@ class Update:
             limit = len(self._slots)
         down = self._down - self._tolerated()
         down_after_update = down - {slot.key for slot, _, _ in due}
-        taken = busy - self._passed_over()
+        preparing = {slot.key for slot, _, _ in self._turns()} - self._passed_over() - self._without_node
+        taken = busy - preparing - self._passed_over() - self._without_node
         for slot, task, is_update in due:
             if len(taken) >= limit:
                 return
             is_broken = slot.key in failing or (slot.key in down and self._status.state in ROLLING_BACK)
             if runs(reconciler, slot) and not is_broken:
-                missing = down - {slot.key}
+                missing = (down | preparing) - {slot.key}
             else:  # one crash must not hand a slot to a release that is down itself
                 missing = set() if is_broken else down_after_update
-            if len(taken | missing) < limit and self._replace(slot, task, is_update=is_update):
+            if len(taken | missing) < limit and self._replace(slot, task, is_update=is_update, is_broken=is_broken):
                 taken.add(slot.key)
+
+    def _turns(self) -> list[tuple[Slot, Task, Task]]:
+        """Return the slots in which a successor of this update waits for its turn, with it and the outgoing task."""
+        made = ((slot, task) for slot, task in self._slots if task.turn == Task.TURN_OF_UPDATE)
+        waiting = ((slot, task, old) for slot, task in made if (old := outgoing_task(self._reconciler.txn, task)))
+        return [(slot, task, old) for slot, task, old in waiting if self._side(task) is not _Side.NEITHER]
+
+    def _take_turns(self, busy: set[SlotKey]) -> None:
+        """Stop the outgoing tasks whose successors can start, as far as the service can spare them."""
+        if not (turns := self._turns()):
+            return
+        reconciler, limit = self._reconciler, self._parallelism() or len(self._slots)
+        taken = busy - {slot.key for slot, _, _ in turns} - self._passed_over() - self._without_node
+        down = self._down - self._tolerated()
+        for slot, task, old in turns:
+            can_spare = not runs(reconciler, slot) or len((taken | down) - {slot.key}) < limit
+            if can_spare and can_take_over(reconciler.txn, task, old) and self._spend_budget([old]):
+                reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
+                taken.add(slot.key)
+                self._without_node.discard(slot.key)
+
+    @cached_property
+    def _without_node(self) -> set[SlotKey]:
+        """The slots whose new task finds no node, and for which the update has given up nothing."""
+        txn = self._reconciler.txn
+        stranded, unfit = [], []
+        for slot, task in self._slots:
+            if not waits_for_node(task) or (old := slot.tasks.get(task.replaces)) is None:
+                continue
+            facts = txn.facts.get(old.node_id)
+            if facts is None or facts.refusal:
+                stranded.append(slot.key)
+            elif outgoing_task(txn, task) is not None:
+                unfit.append(slot.key)
+        return {*stranded, *unfit[:_MAX_WITHOUT_NODE]}
+
+    def _busy(self) -> set[SlotKey]:
+        return {slot.key for slot, task in self._slots if self._is_busy(slot, task)} | self._on_trial()
+
+    def _on_trial(self) -> set[SlotKey]:
+        """Return the slots that try the new release, until it has outlived the monitoring period in one of them."""
+        reconciler = self._reconciler
+        if self._status.state in ROLLING_BACK or self._config.failure_action == UpdateConfig.FAILURE_ACTION_CONTINUE:
+            return set()
+        if reconciler.has_worked_for(monitor_ns(reconciler.service)):
+            return set()
+        proven = (slot for slot, task in self._slots if task.replaces and self._is_of_update(task) and is_proven(task))
+        ended = (task for slot, _ in self._slots for task in slot.history() if task.status.state == TASK_STATE_COMPLETE)
+        is_short_lived = any(map(self._is_of_update, ended))
+        return set() if is_short_lived else {slot.key for slot in proven if runs(reconciler, slot)} - self._tolerated()
 
     @cached_property
     def _down(self) -> set[SlotKey]:
@@ -156,8 +225,7 @@ class Update:
 
     @property
     def _config(self) -> UpdateConfig:
-        spec = self._reconciler.service.spec
-        return spec.rollback if self._status.state in ROLLING_BACK else spec.update
+        return config_in_force(self._reconciler.service)
 
     def _parallelism(self) -> int:
         """The number of tasks to replace at once; 0: all. One if not configured, as in Docker Swarm."""
@@ -169,7 +237,7 @@ class Update:
         state = self._status.state
         if state in IN_PROGRESS:
             return True
-        if state in _PAUSED or not any(self._is_outdated(task) for _, task in self._slots):
+        if state in _PAUSED or not (self._turns() or any(self._is_outdated(task) for _, task in self._slots)):
             return False
         if self._only_joins_ingress():  # a restart, so that a failure does not roll back an earlier update
             self._reconciler.service = copy_of(self._reconciler.service)
@@ -230,17 +298,19 @@ class Update:
         return total if self._reconciler.stable is None else size_of(self._reconciler.service.canary.share, total)
 
     def _is_busy(self, slot: Slot, task: Task) -> bool:
-        """Whether the slot's new task does not run yet, or the delay after it has not passed."""
+        """Whether the slot's new task is not proven yet, or the delay after it has not passed."""
         replaced = slot.tasks.get(task.replaces)
         if replaced is None or self._is_away(task):
             return False
+        if task.falls_back:
+            return False
         if not self._is_update_step(replaced, task):
             return self._is_in_earlier_delay(slot)
-        if is_wanted(replaced) and not self._may_stop([replaced]):
+        if is_wanted(replaced) and (task.turn or not self._may_stop([replaced])):
             return True
-        if is_live(task) and task.status.state < TASK_STATE_RUNNING and not self._is_failure(task):
+        if is_live(task) and not was_proven(task) and not self._is_failure(task):
             return True
-        delay_ends_ns = ns(task.status.timestamp) + duration_ns(self._config.delay)
+        delay_ends_ns = max(ns(task.status.timestamp), proven_since_ns(task)) + duration_ns(self._config.delay)
         return self._reconciler.must_wait(delay_ends_ns)
 
     def _is_in_earlier_delay(self, slot: Slot) -> bool:
@@ -248,14 +318,14 @@ class Update:
         if not (delay_ns := duration_ns(self._config.delay)):
             return False
         updated = filter(self._is_of_update, slot.history())
-        starts_ns = [ns(task.status.running_since) for task in updated if task.status.HasField("running_since")]
+        starts_ns = [proven_since_ns(task) for task in updated if was_proven(task)]
         return bool(starts_ns) and self._reconciler.must_wait(min(starts_ns) + delay_ns)
 
     def _is_update_step(self, old: Task, new: Task) -> bool:
         """Whether the update made one task replace the other, rather than a failure or a move."""
         return self._side(new) is not _Side.NEITHER and self._side(new) is not self._side(old)
 
-    def _replace(self, slot: Slot, task: Task, *, is_update: bool) -> bool:
+    def _replace(self, slot: Slot, task: Task, *, is_update: bool, is_broken: bool) -> bool:
         """Replace the task, unless earlier replacements failed too recently or too often. Return whether it did."""
         is_outdated = self._is_outdated if is_update else self._reconciler.is_unstable
         serving = slot.wanted()[0]
@@ -263,17 +333,29 @@ class Update:
             self._reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)  # rolled back before it took over
             return True
         service = self._reconciler.service
-        not_before_ns = earliest_start_ns(slot, service.spec.task.restart, or_superseded(service, is_outdated))
+        is_superseded, resumed_ns = or_superseded(service, is_outdated), ns(self._status.resumed_at)
+        not_before_ns = earliest_start_ns(
+            slot, service.spec.task.restart, lambda ended: is_superseded(ended) or created_ns(ended) < resumed_ns
+        )
         if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
             return False
         if self._is_budget_spent and self._reconciler.txn.is_ready(task):  # each question reads all slots
             return False
         order = self._order(slot, is_update=is_update)
-        if order == UpdateConfig.ORDER_STOP_FIRST and not self._may_stop(slot.wanted()):
-            self._is_budget_spent = True
+        if order == UpdateConfig.ORDER_STOP_FIRST and not self._spend_budget(slot.wanted()):
             return False
-        replace(self._reconciler, slot, task, order, is_update=is_update)
+        self._add_successor(slot, task, order, is_update=is_update, is_broken=is_broken)
         return True
+
+    def _add_successor(
+        self, slot: Slot, task: Task, order: UpdateConfig.Order.ValueType, *, is_update: bool, is_broken: bool = False
+    ) -> None:
+        reconciler = self._reconciler
+        fallback = fallback_for(reconciler, slot, reconciler.next_spec(slot, reconciler.service), is_broken=is_broken)
+        turn = Task.TURN_NONE if is_broken else Task.TURN_OF_UPDATE
+        successor = replace(reconciler, slot, task, order, is_update=is_update, turn=turn)
+        if is_update and fallback is not None:
+            successor.fallback.CopyFrom(fallback)
 
     def _order(self, slot: Slot, *, is_update: bool) -> UpdateConfig.Order.ValueType:
         """Choose the order for one slot, and say in the update's status if it is not the configured one."""
@@ -293,23 +375,20 @@ class Update:
         node = self._reconciler.txn.nodes.get(slot.wanted()[0].node_id)
         return node is not None and not NodeRules(self._reconciler.service).keep(node)
 
-    def _stop_blocking_tasks(self) -> None:
-        """Stop old tasks that occupy the only place for their replacement.
+    def _make_room(self) -> bool:
+        """Change to stop first where the old task has the only place for its replacement. Return whether it did.
 
-        With a parallelism of 0 it stops one at a time: "all at once" does not mean to run none.
+        With a parallelism of 0 it changes one at a time: "all at once" does not mean to run none.
         """
         pairs = [(slot, new, old) for slot, new in self._slots if (old := slot.tasks.get(new.replaces)) is not None]
         pairs = [(slot, new, old) for slot, new, old in pairs if self._is_update_step(old, new)]
         stopping = sum(
-            1
-            for _, new, old in pairs
-            if old.desired_state > TASK_STATE_RUNNING and new.status.state < TASK_STATE_RUNNING
+            (bool(new.turn) or not is_wanted(old)) and is_live(new) and not was_proven(new) for _, new, old in pairs
         )
         free = (self._parallelism() or 1) - stopping
+        changed = 0
         for slot, new, old in pairs:
-            if free <= 0:
-                return
-            if old.desired_state > TASK_STATE_RUNNING:
+            if changed >= free or new.turn or not is_wanted(old):
                 continue
             txn = self._reconciler.txn
             if (waits_for_node(new) or needs_address_of(txn, new, old)) and fits_without(txn, new, old):
@@ -320,13 +399,23 @@ class Update:
                     f"update in progress; {place} stops first, because its new task does not fit next to the old one"
                 )
                 self._set_status(self._status.state, f"{message}: {new.status.err}", continues=True)
-                self._reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
-                free -= 1
+                is_update = self._side(new) is _Side.CURRENT
+                self._add_successor(slot, new, UpdateConfig.ORDER_STOP_FIRST, is_update=is_update)
+                changed += 1
+        return changed > 0
 
     # The disruption budget
 
     def _may_stop(self, tasks: list[Task]) -> bool:
         return self._status.ignores_budget or not blocked(self._reconciler.txn, tasks)
+
+    def _spend_budget(self, tasks: list[Task]) -> bool:
+        """Say whether the tasks may stop. A refusal holds for all ready tasks, as each question reads all slots."""
+        if self._is_budget_spent and all(map(self._reconciler.txn.is_ready, tasks)):
+            return False
+        may_stop = self._may_stop(tasks)
+        self._is_budget_spent |= not may_stop
+        return may_stop
 
     def _passed_over(self) -> set[SlotKey]:
         """Return the slots that a forced update does not wait for: they were down by then, or had no node."""
@@ -336,7 +425,9 @@ class Update:
 
         def was_down(slot: Slot, task: Task) -> bool:
             old = slot.tasks.get(task.replaces, task)
-            return created_ns(task) < forced_ns or not old.node_id or self._reconciler.txn.node_is_gone(old.node_id)
+            has_served_since = task.turn and (is_live(old) or ns(old.status.timestamp) >= forced_ns)
+            was_stopped = created_ns(task) < forced_ns and not has_served_since
+            return was_stopped or not old.node_id or self._reconciler.txn.node_is_gone(old.node_id)
 
         return {slot.key for slot, task in self._slots if was_down(slot, task)}
 
@@ -357,7 +448,9 @@ class Update:
                 return ""
             if slot.tasks.get(task.replaces, task).status.state in _FAILURES:  # each try of a crash loop is new
                 continue
-            is_on_its_way = task.status.state < TASK_STATE_RUNNING and not task.status.waiting_for
+            if task.status.state == TASK_STATE_READY and outgoing_task(txn, task) is not None:
+                continue
+            is_on_its_way = is_live(task) and not was_proven(task) and not task.status.waiting_for
             if is_on_its_way and self._reconciler.must_wait(created_ns(task) + _USUAL_START_NS):
                 return ""
         outlasting = [old for slot, _ in self._slots for old in slot.wanted()[:-1]]
@@ -374,8 +467,10 @@ class Update:
         action = self._config.failure_action
         if action == UpdateConfig.FAILURE_ACTION_CONTINUE:
             return False
-        error = failed[-1].status.err or failed[-1].status.message or "it ended"
-        reason = f"{len(failed)} of {target} tasks failed; last error: {error}"
+        reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(failed[-1])}"
+        if has_run_on_data(failed[-1]):
+            data = describe_data(failed[-1].fallback.data)
+            reason = f"{reason.rstrip('.')}; the new version has run on {data}, which the earlier one could now damage"
         is_forward = self._status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY)
         service = self._reconciler.service
         is_restart = service.HasField("restart_asked_at")  # the spec is not new, so an earlier one cannot help
@@ -395,22 +490,6 @@ class Update:
             if failed:
                 yield max(failed, key=lambda t: ns(t.status.timestamp))
 
-    def _is_failure(self, task: Task) -> bool:
-        is_unready = task.status.unready and is_wanted(task)
-        if not (is_unready or is_failure(task.status)) or not self._is_of_update(task):
-            return False
-        failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
-        if self._status.HasField("resumed_at") and failed_ns < ns(self._status.resumed_at):
-            return False
-        return not task.status.HasField("running_since") or failed_ns - _monitored_since_ns(task) <= self._monitor_ns()
-
-    def _is_of_update(self, task: Task) -> bool:
-        return created_ns(task) >= ns(self._status.started_at) and not self._is_outdated(task)
-
-    def _monitor_ns(self) -> int:
-        config = self._config
-        return duration_ns(config.monitor) if config.HasField("monitor") else seconds_ns(UPDATE_MONITOR_S)
-
     def _roll_back(self, reason: str) -> None:
         """Restore the spec from before the update. The tasks follow once that is committed and has its version."""
         new = copy_of(self._reconciler.service)
@@ -425,11 +504,11 @@ class Update:
     def _complete_after_monitoring(self) -> None:
         """Complete the update once all new tasks have run for the monitoring period. A canary then waits."""
         updated = [task for _, task in self._slots if self._side(task) is _Side.CURRENT and not self._is_away(task)]
-        if any(is_live(task) and not is_healthy(task) for task in updated):
+        if any(is_live(task) and not (is_proven(task) or is_overdue(task)) for task in updated):
             return
         started_ns = ns(self._status.started_at)
-        monitored = [_monitored_since_ns(task) for task in updated if created_ns(task) >= started_ns]
-        if monitored and self._reconciler.must_wait(max(monitored) + self._monitor_ns()):
+        monitored = [proven_since_ns(task) for task in updated if created_ns(task) >= started_ns]
+        if monitored and self._reconciler.must_wait(max(monitored) + monitor_ns(self._reconciler.service)):
             return
         service, stable = self._reconciler.service, self._reconciler.stable
         if stable is not None and is_replacing(stable.spec, service.spec):
@@ -450,6 +529,7 @@ class Update:
         status = new.update_status
         status.state = state
         status.message = message
+        status.failed = state in _PAUSED
         status.ClearField("completed_at")
         if starts:
             status.started_at.CopyFrom(self._reconciler.txn.now)
@@ -493,7 +573,3 @@ def restarted_with(view: View, service: Service) -> list[Service]:
     names = {service.id, service.spec.annotations.name}
     dependents = (view.services[one] for one in sorted(set().union(*(view.dependents.get(name, ()) for name in names))))
     return [one for one in dependents if any(need.restart and need.service in names for need in one.spec.depends_on)]
-
-
-def _monitored_since_ns(task: Task) -> int:
-    return ns(task.status.running_since) or ns(task.status.timestamp)

@@ -10,7 +10,7 @@ from typing import Any
 from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import has_left
+from swarm_api.states import has_left, is_wanted
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ASSIGNED,
@@ -52,7 +52,7 @@ _WEIGHTS: dict[int, int] = {TASK_STATE_FAILED: 1, TASK_STATE_REJECTED: FAILURES_
 def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     """Assign each task to a node, or set the reason why not in its status. Return the assigned tasks."""
     groups: dict[tuple[str, int, int, str], list[Task]] = {}
-    for waiting in tasks:
+    for waiting in sorted(tasks, key=lambda task: not task.turn):  # no other may take an outgoing task's room
         task, alone = (without_deleted_volumes(txn, waiting), waiting.id) if inherits(waiting) else (waiting, "")
         slot = task.slot if _has_own_data(txn, task) else 0
         groups.setdefault((task.service_id, task.spec_version.index, slot, alone), []).append(task)
@@ -61,7 +61,24 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     placer = _Placer(txn)
     for group in groups.values():
         placer.place_group(group)
+    successors = [task.id for group in groups.values() for task in group if task.turn]
+    return placer.assigned + [task for task_id in successors for task in _place_in_advance(txn, txn.tasks[task_id])]
+
+
+def _place_in_advance(txn: PlanningTransaction, task: Task) -> list[Task]:
+    """Give a task that found no node the room of the task that will stop for it."""
+    old = None if is_assigned(task) else outgoing_task(txn, task)
+    if old is None or not fits_without(txn, task, old):
+        return []
+    placer = _Placer(txn)
+    placer.place_on(old.node_id, task)
     return placer.assigned
+
+
+def outgoing_task(view: View, task: Task) -> Task | None:
+    """Return the task that runs on while this one waits for its turn (orchestrate/turns.py)."""
+    old = view.tasks.get(task.replaces) if task.turn and task.desired_state < TASK_STATE_RUNNING else None
+    return old if old is not None and is_wanted(old) else None
 
 
 def _has_own_data(view: View, task: Task) -> bool:
@@ -86,7 +103,7 @@ class _Placer:
     def place_group(self, tasks: Sequence[Task]) -> None:
         """Place tasks of one service that were made from the same spec."""
         first = with_current_placement(self._txn, tasks[0])
-        self._count_service(first.service_id)
+        self._count_service(first.service_id, {task.id for task in tasks})
         affinities = match_affinities(self._txn, first)
         filters, demand = filters_for(self._txn, first, affinities, self._gateways), demand_of(first)
         pinned: list[Task] = []
@@ -133,6 +150,12 @@ class _Placer:
                 self._place_free(free, filters, demand, strategy)
         self._finish_group(first)
 
+    def place_on(self, node_id: str, task: Task) -> None:
+        """Assign the task to this node, without asking the filters."""
+        if (info := self._info(node_id)) is not None:
+            self._assign(task, info, demand_of(task))
+            self._finish_group(task)
+
     def _finish_group(self, first: Task) -> None:
         if first.spec.container.mounts:
             tasks = [task for assigned in self._group.values() for task in assigned.values()]
@@ -173,12 +196,13 @@ class _Placer:
         for node_id, facts in self._facts.items():
             yield kept.get(node_id) or NodeInfo(node_id, facts, loads.get(node_id, NO_LOAD))
 
-    def _count_service(self, service_id: str) -> None:
+    def _count_service(self, service_id: str, placing: set[str]) -> None:
         """Count the service's tasks and recent failures on each node; tasks that are being replaced do not count."""
         for kept in self._kept.values():
             kept.of_service = kept.failures = 0
         tasks = [task for task in self._txn.tasks_of_service(service_id).values() if task.node_id or task.replaces]
-        replaced = {task.replaces for task in tasks if task.desired_state <= TASK_STATE_RUNNING}
+        coming = (task for task in tasks if not task.turn or is_assigned(task) or task.id in placing)
+        replaced = {task.replaces for task in coming if task.desired_state <= TASK_STATE_RUNNING}
         replacements = {task.replaces: task for task in tasks if task.replaces}
         for task in tasks:
             if (info := self._info(task.node_id)) is None:
@@ -288,15 +312,17 @@ def waits_for_node(task: Task) -> bool:
     return task.status.state < TASK_STATE_ASSIGNED and waiting_for(task.status) == TaskStatus.WAITING_FOR_NODE
 
 
-def fits_without(view: View, task: Task, other: Task) -> bool:
-    """Whether the node of the other task could take the task if the other one had ended."""
+def fits_without(view: View, task: Task, other: Task, *further: Task) -> bool:
+    """Whether the node of the other task could take the task if that one and the `further` ones had ended."""
     facts = view.facts.get(other.node_id)
     if facts is None or facts.refusal or not (is_live(other) and is_assigned(other)):
         return False
-    ended = copy_of(other)
-    ended.status.state = TASK_STATE_SHUTDOWN
+    if task.node_id not in ("", other.node_id):
+        return False
     without = Transaction(view)
-    without.put(OBJECT_KIND_TASK, ended)
+    for ended in map(copy_of, (other, *further)):
+        ended.status.state = TASK_STATE_SHUTDOWN
+        without.put(OBJECT_KIND_TASK, ended)
     info = NodeInfo(other.node_id, facts, without.load_of(other.node_id))
     siblings = without.tasks_of_service(task.service_id).values()
     info.of_service = sum(

@@ -20,6 +20,8 @@ from swarm_api.types_pb2 import (
     PortConfig,
 )
 
+from swarm_manager.core.state.times import ns
+
 M = TypeVar("M", bound=Message)
 
 #: The author of a spec that an automatic rollback restored.
@@ -58,10 +60,36 @@ def is_healthy(task: Task) -> bool:
     return task.status.state == TASK_STATE_RUNNING and not task.status.unready
 
 
+def awaits_proof(task: Task) -> bool:
+    """Whether a task without a health check has yet to listen where those before it did (orchestrate/proofs.py)."""
+    return task.HasField("proof") and task.status.container.sockets.decide and not task.proof.HasField("proven_at")
+
+
+def is_proven(task: Task) -> bool:
+    """Whether the task has shown that it works, and still did when its node last reported."""
+    return is_healthy(task) and not task.status.container.exited and not awaits_proof(task)
+
+
+def was_proven(task: Task) -> bool:
+    """Whether the task has shown that it works, whatever became of it."""
+    has_run = task.status.state == TASK_STATE_RUNNING or task.status.HasField("running_since")
+    return has_run and not awaits_proof(task)
+
+
+def proven_since_ns(task: Task) -> int:
+    """When the task showed that it works; if it never did, when it began to run or reached its state."""
+    return ns(task.proof.proven_at) or ns(task.status.running_since) or ns(task.status.timestamp)
+
+
+def is_withheld(task: Task) -> bool:
+    """Whether the task leaves the traffic to the proven tasks of its service."""
+    return awaits_proof(task) and task.proof.withheld
+
+
 def is_serving(task: Task) -> bool:
-    """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
+    """Whether a task on a node that is up receives traffic: it is wanted and healthy, and not paused or withheld."""
     container = task.status.container
-    if task.run.stopped or task.status.unready:
+    if task.run.stopped or task.status.unready or is_withheld(task):
         return False
     return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
 

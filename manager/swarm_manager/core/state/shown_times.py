@@ -26,6 +26,8 @@ CLUSTER_TIMES = frozenset(
         "NodeStatus.expected_by",
         "NodeStatus.since",
         "Problem.since",
+        "Proof.overdue_at",
+        "Proof.proven_at",
         "Restoration.nodes_due",
         "Restoration.restored_at",
         "ScheduledRun.ended_at",

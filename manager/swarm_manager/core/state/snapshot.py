@@ -46,7 +46,7 @@ from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.core.state.bounded_log import BoundedLog
 from swarm_manager.core.state.footprints import Footprint
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeFacts, NodeLoad
-from swarm_manager.core.state.objects import is_serving
+from swarm_manager.core.state.objects import is_proven, is_serving
 from swarm_manager.core.state.trail import Trail
 
 Tasks = Map[str, Task]
@@ -169,8 +169,8 @@ class View:
         return node is not None and node.status.state not in away
 
     def is_ready(self, task: Task) -> bool:
-        """Whether the task is known to do its work: it runs, is meant to, is not paused, and passes its check."""
-        return self.is_known_to_run(task) and is_serving(task)
+        """Whether the task is known to do its work: it runs, is meant to, is not paused, and is proven."""
+        return self.is_known_to_run(task) and is_serving(task) and is_proven(task)
 
     def name_of_node(self, node_id: str) -> str:
         """The node's name; its id if the node was removed."""

@@ -7,6 +7,7 @@ are measured with the leader's clock, and those of workers may differ.
 from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.defaults import FIRST_RANDOM_PORT
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
@@ -26,10 +27,13 @@ from swarm_manager.core.state.machine import record_state
 from swarm_manager.core.state.node_names import name_node, note_return
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, readable_ns
+from swarm_manager.core.state.times import SECOND_NS, ns, readable_ns
 
 #: Marks a held node.  A leader of 0.2 rewrites the message when the node returns, but would never clear a new field.
 HELD = "It fell silent with many others, so its tasks are replaced slowly."
+#: A port that opens later says nothing about how long the program takes to start.
+_LONGEST_START_S = 900
+_MAX_PORTS = 100
 
 
 def merge_reports(view: View, node_id: str, reports: Iterable[TaskReport], now: Timestamp) -> list[Change]:
@@ -84,7 +88,29 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
         status.readiness_changed_at.CopyFrom(now)
     elif old.HasField("readiness_changed_at"):
         status.readiness_changed_at.CopyFrom(old.readiness_changed_at)
+    if old.container.HasField("sockets"):
+        _keep_sockets(old, status, now)
     return task if status == old else new
+
+
+def _keep_sockets(old: TaskStatus, status: TaskStatus, now: Timestamp) -> None:
+    """Add the ports that were known before: a daemon that has started again has forgotten them."""
+    known, sockets = old.container.sockets, status.container.sockets
+    if status.state != TASK_STATE_RUNNING or not status.container.HasField("sockets"):
+        sockets.CopyFrom(known)
+        return
+    running_s = (ns(now) - ns(status.running_since)) // SECOND_NS
+    has_opened = any(port < FIRST_RANDOM_PORT and port not in known.ports for port in sockets.ports)
+    sockets.opened_after_s = running_s if has_opened and 0 <= running_s <= _LONGEST_START_S else known.opened_after_s
+    still_closed = set(known.closed_ports) - set(sockets.ports)
+    sockets.closed_ports[:] = _union(sockets.closed_ports, still_closed)
+    sockets.ports[:] = _union(sockets.ports, known.ports)
+    sockets.reached_ports[:] = _union(sockets.reached_ports, known.reached_ports)
+    sockets.loopback_ports[:] = _union(sockets.loopback_ports, known.loopback_ports)
+
+
+def _union(ports: Iterable[int], others: Iterable[int]) -> list[int]:
+    return sorted({*ports, *others})[:_MAX_PORTS]
 
 
 def node_seen(view: View, node_id: str, description: NodeDescription, address: str, now: Timestamp) -> list[Change]:

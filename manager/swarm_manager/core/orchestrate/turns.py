@@ -1,0 +1,59 @@
+"""Stop first, but only for a successor that can start.
+
+Theory of operation
+    The successor of a task that works waits for its *turn* (`Task.turn`).  It gets a node, which fetches its image
+    and creates its container, while the *outgoing* task runs on.  If no node has room for both, it gets the room and
+    the fixed address of the outgoing task in advance.  Then the update or the move that made it stops that task.
+
+    A successor cannot be prepared if it needs the outgoing task's address in a full network, or if tasks trade places,
+    as when two services swap their host ports.  Then the outgoing task stops as soon as that frees a place.
+"""
+
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+from swarm_api.types_pb2 import TASK_STATE_READY
+
+from swarm_manager.core.allocate.allocator import needs_address_of
+from swarm_manager.core.allocate.fixed_addresses import claim_addresses
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS
+
+
+def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
+    """Say whether only the outgoing task keeps its successor from starting."""
+    if task.status.state == TASK_STATE_READY:
+        return not view.node_is_gone(task.node_id)
+    if needs_address_of(view, task, outgoing):
+        return fits_without(view, task, outgoing)
+    return waits_for_node(task) and _trades_places(view, task, outgoing)
+
+
+def claim_for_start(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool:
+    """Claim the fixed addresses that the task got in advance. Return whether it has them all."""
+    if not any(attachment.unclaimed for attachment in task.networks):
+        return True
+    txn = reconciler.txn
+    claimed = txn.copy_task(task)
+    if not claim_addresses(txn, claimed):
+        txn.wake(task.service_id, txn.now_ns + SECOND_NS)  # the end of another service's task does not wake it
+        return False
+    slot.tasks[task.id] = claimed
+    txn.put(OBJECT_KIND_TASK, claimed)
+    return True
+
+
+def _trades_places(view: View, task: Task, outgoing: Task) -> bool:
+    """Say whether the task is one of several successors that all fit once their outgoing tasks have stopped."""
+    waiting = filter(waits_for_node, view.unassigned.values())
+    pairs = [(new, old) for new in waiting if new.service_id != task.service_id and (old := outgoing_task(view, new))]
+    pairs.append((task, outgoing))
+    while len(pairs) > 1 and pairs[-1][0] is task:
+        leaving: dict[str, list[Task]] = {}
+        for _, old in pairs:
+            leaving.setdefault(old.node_id, []).append(old)
+        fitting = [(new, old) for new, old in pairs if any(fits_without(view, new, *olds) for olds in leaving.values())]
+        if len(fitting) == len(pairs):
+            return True
+        pairs = fitting
+    return False

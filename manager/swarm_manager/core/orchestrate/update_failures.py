@@ -1,0 +1,112 @@
+"""Which tasks count as failures of an update, and what becomes of their slots.
+
+A task of the current spec, created since the update started, counts if it fails or is rejected before it is proven, or
+within `monitor` after that.  So does one that has been unready since such a moment, one whose proof is overdue, and a
+server that exits with 0.  Failures from before a user resumed the update do not count.
+
+Unless a failure action is named, a slot in which a paused update has not worked takes its fallback (`slot_release`).
+"""
+
+from itertools import filterfalse
+
+from swarm_api.objects_pb2 import Fallback, Service, Task
+from swarm_api.spec.written_data import common_data, written_data
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import is_failure, is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
+
+from swarm_manager.core.orchestrate.handover import has_heir
+from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
+from swarm_manager.core.orchestrate.slot_release import fallback_revision
+from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
+from swarm_manager.core.schedule.pipeline import outgoing_task
+from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def is_of_update(reconciler: ServiceReconciler, task: Task) -> bool:
+    """Say whether the task has the current spec, and came since the update started."""
+    return created_ns(task) >= ns(reconciler.service.update_status.started_at) and not reconciler.is_outdated(task)
+
+
+def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
+    """Say whether the task counts as a failure of the service's update."""
+    if is_overdue(task):
+        return is_wanted(task) and not reconciler.is_outdated(task)
+    is_unready = task.status.unready and is_wanted(task)
+    if not (is_unready or is_failure(task.status) or _has_quit(task)) or not is_of_update(reconciler, task):
+        return False
+    failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
+    if failed_ns < ns(reconciler.service.update_status.resumed_at):
+        return False
+    return not was_proven(task) or failed_ns - proven_since_ns(task) <= monitor_ns(reconciler.service)
+
+
+def error_of(task: Task) -> str:
+    """Say why the task has failed its update."""
+    if is_overdue(task):
+        return f"it {missing_proof(task)}"
+    if _has_quit(task):
+        return "exited with code 0, and left its ports without a server"
+    return task.status.err or task.status.message or "it ended"
+
+
+def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
+    """Return what the slot takes again if an update to this spec fails there; None if nothing has worked in it."""
+    service, old = reconciler.service, slot.wanted()[0]
+    if not _allows_fallback(service) or _is_one_shot(reconciler.txn, service):
+        return None
+    data = common_data(written_data(spec), written_data(old.spec)) or ""
+    if earlier := fallback_revision(reconciler.txn, service, old):  # an update before this one did not finish
+        data = common_data(written_data(spec), written_data(earlier.spec.task)) or data
+        return Fallback(release=old.fallback.release, data=data)
+    own = (task for task in slot.tasks.values() if not reconciler.differs_from(old)(task))
+    has_worked = old.falls_back or (any(map(was_proven, own)) and old.status.state != TASK_STATE_COMPLETE)
+    if is_broken or not has_worked or not reconciler.is_held(old):
+        return None
+    return Fallback(release=reconciler.release_of(old), data=data)
+
+
+def fall_back(reconciler: ServiceReconciler, slot: Slot) -> None:
+    """Return a slot of a failed update to its earlier release, unless the new one works there."""
+    txn, wanted = reconciler.txn, slot.wanted()
+    newest = wanted[-1]
+    if newest.turn == Task.TURN_OF_UPDATE and outgoing_task(txn, newest) is not None:
+        reconciler.set_desired(slot, newest, TASK_STATE_SHUTDOWN)
+        return
+    revision = fallback_revision(txn, reconciler.service, newest)
+    if revision is None or not _allows_fallback(reconciler.service) or _has_worked_in(reconciler, slot):
+        return
+    if any(has_heir(txn, task) for task in slot.history() if is_assigned(task)):
+        return
+    for task in filterfalse(reconciler.is_outdated, wanted):
+        reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
+    if not slot.wanted():
+        reconciler.create(slot, replaces=newest, revision=revision).falls_back = True
+
+
+def _has_worked_in(reconciler: ServiceReconciler, slot: Slot) -> bool:
+    """Say whether the new release works in the slot, or did until something ended it that is not the update's fault."""
+    new = [task for task in slot.tasks.values() if is_of_update(reconciler, task)]
+    if any(is_wanted(task) and is_proven(task) for task in new):
+        return True
+    return any(map(was_proven, new)) and not any(fails_update(reconciler, task) for task in new)
+
+
+def _has_quit(task: Task) -> bool:
+    return task.status.state == TASK_STATE_COMPLETE and task.proof.required
+
+
+def _allows_fallback(service: Service) -> bool:
+    config = config_in_force(service)
+    return config.failure_action == UpdateConfig.FAILURE_ACTION_PAUSE and not config.only_pauses
+
+
+def _is_one_shot(view: View, service: Service) -> bool:
+    """Say whether others wait for the service to complete. An old migration must not run after a new one."""
+    names = {service.id, service.spec.annotations.name}
+    dependents = (view.services[key] for name in names for key in view.dependents.get(name, ()))
+    needs = (need for dependent in dependents for need in dependent.spec.depends_on if need.service in names)
+    return any(need.condition == need.CONDITION_COMPLETED for need in needs)
