@@ -36,7 +36,7 @@ def awaited_ports(proof: Proof, named: set[int], sockets: Sockets) -> Awaited:
     expected = in_use if in_use or given_up else _fixed(kept)
     missing = expected - listening
     added = listening - before
-    if added != _fixed(added):  # one random port stands for another
+    if _count_random(listening) >= _count_random(before):  # one stands for another
         missing = _fixed(missing) | (missing & named)
     if _fixed(added).intersection(sockets.reached_ports):  # its clients have followed it to a new port
         missing &= named
@@ -50,6 +50,10 @@ def awaited_ports(proof: Proof, named: set[int], sockets: Sockets) -> Awaited:
 def open_ports(sockets: Sockets) -> set[int]:
     """Return the ports on which others can connect to the task."""
     return set(sockets.ports).difference(sockets.closed_ports)
+
+
+def _count_random(ports: Iterable[int]) -> int:
+    return sum(port >= FIRST_RANDOM_PORT for port in ports)
 
 
 def _fixed(ports: Iterable[int]) -> set[int]:
