@@ -1,6 +1,8 @@
 """What /proc says of processes and of the boot. A function that takes a pid raises OSError if no process has it."""
 
+import os
 import re
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -17,6 +19,11 @@ def stat(pid: int) -> Stat:
     """The state of a process, and when it started."""
     fields = _stat_fields(pid)
     return Stat(state=fields[0].decode(), start_time=int(fields[19]))
+
+
+def age_s(pid: int) -> float:
+    """Return how long ago a process started."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - stat(pid).start_time / os.sysconf("SC_CLK_TCK")
 
 
 def _stat_fields(pid: int) -> list[bytes]:
@@ -63,6 +70,18 @@ def container_processes(container_id: str) -> list[int]:
         with suppress(OSError):
             if is_in_container(pid, container_id):
                 found.append(pid)
+    return found
+
+
+def socket_inodes(container_id: str) -> set[int]:
+    """Return the inodes of the sockets that a container's processes have open."""
+    found = set()
+    for pid in container_processes(container_id):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+                with suppress(FileNotFoundError):
+                    if target := re.fullmatch(r"socket:\[(\d+)\]", str(descriptor.readlink())):
+                        found.add(int(target[1]))
     return found
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from swarm_api.objects_pb2 import BridgeEndpoint, ImagePort, Task
+from swarm_api.objects_pb2 import BridgeEndpoint, ImagePort, Sockets, Task
 from swarm_api.types_pb2 import FoundData
 
 
@@ -283,11 +283,12 @@ class NodesKnow:
 
 
 @dataclass(frozen=True, slots=True)
-class ImagePortFound:
-    """There is news about the port that a task's routes take if they name none."""
+class PortsFound:
+    """There is news about a task's sockets, or about the port that its routes take if they name none."""
 
     task_id: str
-    port: ImagePort
+    image_port: ImagePort
+    sockets: Sockets | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -322,5 +323,5 @@ Event = (
     | FetchAdvanced
     | UserConnected
     | NodesKnow
-    | ImagePortFound
+    | PortsFound
 )

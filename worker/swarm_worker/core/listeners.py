@@ -19,6 +19,11 @@ class Listener(NamedTuple):
     port: int
 
 
+def is_loopback(host: str) -> bool:
+    """Say whether only the task itself reaches this address."""
+    return host == "::1" or host.startswith("127.")
+
+
 def image_port(known: ImagePort, exposed: Iterable[int], listeners: Iterable[Listener], steady_s: float) -> ImagePort:
     """Return what to report, for listeners that have been the same for `steady_s`.
 
@@ -28,7 +33,7 @@ def image_port(known: ImagePort, exposed: Iterable[int], listeners: Iterable[Lis
     lowest = min((port for port in exposed if port >= HTTP_PORT), default=HTTP_PORT)
     if lowest == HTTP_PORT:
         return ImagePort()
-    open_ports = {port for host, port in listeners if host != "::1" and not host.startswith("127.")}
+    open_ports = {port for host, port in listeners if not is_loopback(host)}
     if HTTP_PORT in open_ports or known.confirmed == HTTP_PORT:
         return ImagePort(exposed=lowest, confirmed=HTTP_PORT)
     if lowest in open_ports and steady_s >= _CONFIRM_AFTER_S:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.objects_pb2 import Sockets, Task, TaskStatus
 from swarm_api.spec.written_data import written_data
 from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
@@ -58,7 +58,7 @@ class Machine:
             events.FetchAdvanced: self._on_fetch,
             events.UserConnected: self._on_user,
             events.NodesKnow: self._on_nodes_know,
-            events.ImagePortFound: self._on_image_port,
+            events.PortsFound: self._on_ports,
         }
 
     @property
@@ -134,6 +134,8 @@ class Machine:
         record.unready = status.unready
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
+        if status.container.HasField("sockets"):  # the saved ports may be older than those that the manager keeps
+            record.sockets = Sockets(decide=status.container.sockets.decide)
         self.records[task.id] = record
         container = self._unclaimed.pop(task.id, None)
         if container:
@@ -374,12 +376,15 @@ class Machine:
         record.addresses = Addresses.KNOWN
         return self._plan([event.task_id])
 
-    def _on_image_port(self, event: events.ImagePortFound) -> list[Effect]:
+    def _on_ports(self, event: events.PortsFound) -> list[Effect]:
         record = self.records.get(event.task_id)
         if record is None:
             return []
-        record.image_port = event.port
-        record.report()
+        before = record.status()
+        record.image_port = event.image_port
+        record.sockets = event.sockets
+        if record.status() != before:
+            record.report()
         return self._plan([event.task_id])
 
     def _record_of(self, task_id: str, container_id: str, **news: Any) -> TaskRecord | None:

@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
-from swarm_api.objects_pb2 import ImagePort, RunStatus, Task, TaskStatus
+from swarm_api.objects_pb2 import ImagePort, RunStatus, Sockets, Task, TaskStatus
 from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
 from swarm_worker.core.effects import Effect, Report, StartTimer
 from swarm_worker.core.events import AnonymousVolume, Container, Health, Phase, Step, StepDeferred, StepRefused
+from swarm_worker.core.port_history import reports_sockets, sockets_decide
 
 
 class Stop(Enum):
@@ -84,6 +85,7 @@ class TaskRecord:
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
     image_port: ImagePort = field(default_factory=ImagePort)
+    sockets: Sockets | None = None  # None: they were not looked at yet
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
     # Of a standalone container:
@@ -202,12 +204,19 @@ class TaskRecord:
             status.host_ports.extend(host)
             if self.process_ended or self.ends_with_machine:
                 status.container.exited = True
+            self._add_sockets(status)
         if self.image_port.exposed:
             status.container.image_port.CopyFrom(self.image_port)
         if self.run.image_id:
             status.container.run.CopyFrom(self.run)
             status.container.exited |= self.run.phase in (RunStatus.PHASE_RESTARTING, RunStatus.PHASE_EXITED)
         return status
+
+    def _add_sockets(self, status: TaskStatus) -> None:
+        if self.sockets is not None:
+            status.container.sockets.CopyFrom(self.sockets)
+        elif self.container and reports_sockets(self.task):
+            status.container.sockets.CopyFrom(Sockets(decide=sockets_decide(self.container)))
 
     def start_timer(self, delay_s: float, *, after_other_nodes: bool = False) -> None:
         """Start a timer; it replaces the task's earlier one."""

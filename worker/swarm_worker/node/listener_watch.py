@@ -1,4 +1,4 @@
-"""Watches where the node's tasks in the ingress network listen, and acts as `core/listeners.py` says.
+"""Watches where the node's tasks listen, reports it, and acts as `core/listeners.py` says.
 
 The kernel has no event for a new listener. So a task is looked at often after its start or a change, and then ever
 more seldom.
@@ -6,61 +6,64 @@ more seldom.
 
 import asyncio
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from ipaddress import IPv6Address
+from typing import TypeVar
 
 import structlog
-from swarm_api.addresses import split_address
+from swarm_api.defaults import LISTEN_TIMEOUT_S
+from swarm_api.objects_pb2 import ImagePort
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
-from swarm_worker.core.events import Container, ImagePortFound
+from swarm_worker.core.events import Container, PortsFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
+from swarm_worker.core.port_history import PLAIN_RUNTIMES, PortHistory, reports_sockets, sockets_decide
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.firewall.task_redirections import write_redirections
-from swarm_worker.net.kernel.host import tcp_listeners
-from swarm_worker.procfs import is_in_container
+from swarm_worker.node.socket_reader import SocketReader, namespace_listeners
+from swarm_worker.procfs import age_s, is_in_container
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.runtime import UnavailableError
 
-_MIN_PAUSE_S, _MAX_PAUSE_S = 0.2, 30.0
-_PAUSE_PER_STEADY_S = 0.05
-_MAX_LISTENERS = 100
-_ENGINES_RESOLVER = "127.0.0.11"
-#: Others, such as gVisor, may keep their sockets out of this kernel.
-_PLAIN_RUNTIMES = frozenset({"", "runc", "io.containerd.runc.v2", "crun", "nvidia", "sysbox-runc"})
+_MIN_PAUSE_S, _MAX_PAUSE_S = 0.1, 30.0
+_PAUSE_PER_STEADY_S = 0.1
+_PAUSE_PER_AWAITED_S = 0.015  # while an update may be waiting for a port
+_MAX_LOOKS_PER_S = 50
+#: By then the end of a process has long been noticed.
+_UNREADABLE_AFTER_S = 5.0
 
+T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
 async def listeners_of(container: Container) -> list[Listener] | None:
     """Return where a container listens, the lowest port first, or None if that cannot be read."""
-    try:
-        if container.runtime not in _PLAIN_RUNTIMES or not is_in_container(container.pid, container.id):
-            return None
-        addresses = await in_network_of(container.pid, tcp_listeners)
-    except (OSError, UnavailableError):
-        return None
-    found = (Listener(_unmapped(host), port) for host, port in map(split_address, addresses))
-    own = (listener for listener in found if listener.host != _ENGINES_RESOLVER)
-    return sorted(own, key=lambda listener: listener.port)[:_MAX_LISTENERS]
+    return await _read_in(container, namespace_listeners)
 
 
-def _unmapped(host: str) -> str:
-    """Java binds IPv4 addresses with sockets of IPv6."""
-    return str(IPv6Address(host).ipv4_mapped or host) if ":" in host else host
+async def _read_in(container: Container, read: Callable[[], T]) -> T | None:
+    with suppress(OSError, UnavailableError):
+        if container.runtime in PLAIN_RUNTIMES and is_in_container(container.pid, container.id):
+            return await in_network_of(container.pid, read)
+    return None
 
 
 @dataclass(slots=True)
 class _Watched:
-    """What the last look at a task found."""
+    """What the looks at a task have found."""
 
-    changed_s: float
+    reader: SocketReader
+    history: PortHistory = field(default_factory=PortHistory)
+    state: int = 0
+    changed_s: float = 0.0  # its state or its listeners
+    news_s: float = 0.0  # its state or its report, which cannot change for ever
     due_s: float = 0.0
-    listeners: list[Listener] = field(default_factory=list)
+    unreadable_since_s: float | None = None
+    listeners: list[Listener] | None = None
     redirections: dict[Listener, str] = field(default_factory=dict)
 
 
@@ -69,15 +72,15 @@ class ListenerWatch:
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
-        self._watched: dict[tuple[str, int, int], _Watched] = {}  # by task, state and process: a change starts again
+        self._watched: dict[tuple[str, int], _Watched] = {}  # by task and process: a change starts again
 
     async def run(self) -> None:
         """Watch until cancelled."""
         changed = self._agent.subscribe()
         while True:
             changed.clear()
-            await self._look_at_due_tasks()
-            await asyncio.sleep(_MIN_PAUSE_S)
+            looks = await self._look_at_due_tasks()
+            await asyncio.sleep(max(_MIN_PAUSE_S, looks / _MAX_LOOKS_PER_S))
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._until_due_s()):
                     await changed.wait()
@@ -85,19 +88,27 @@ class ListenerWatch:
     def _until_due_s(self) -> float | None:
         return min((watched.due_s - time.monotonic() for watched in self._watched.values()), default=None)
 
-    async def _look_at_due_tasks(self) -> None:
+    async def _look_at_due_tasks(self) -> int:
+        """Return at how many tasks it has looked."""
         before, self._watched = self._watched, {}
+        looks = 0
         for record in self._agent.records:
-            if record.ended or not record.wanted or not (ingress := self._ingress_address(record)):
+            container = record.container
+            if container is None or not _runs_on(record):
                 continue
-            now_s, container = time.monotonic(), record.container
-            key = record.task.id, record.state, container.pid if container else 0
-            watched = self._watched[key] = before.get(key) or _Watched(changed_s=now_s)
+            key = record.task.id, container.pid
+            watched = self._watched[key] = before.get(key) or _Watched(SocketReader(container.id))
+            now_s = time.monotonic()
+            if watched.state != record.state:
+                watched.state = record.state
+                watched.changed_s = watched.news_s = watched.due_s = now_s
             if watched.due_s > now_s:
                 continue
-            if container and record.running:
-                await self._look(record, container, watched, ingress)
-            watched.due_s = now_s + min((now_s - watched.changed_s) * _PAUSE_PER_STEADY_S, _MAX_PAUSE_S)
+            if reports_sockets(record.task) or self._ingress_address(record):
+                await self._look(record, container, watched)
+                looks += 1
+            watched.due_s = now_s + _pause_s(record, now_s - watched.news_s)
+        return looks
 
     def _ingress_address(self, record: TaskRecord) -> str:
         for joined in record.task.networks:
@@ -106,18 +117,47 @@ class ListenerWatch:
                 return joined.address
         return ""
 
-    async def _look(self, record: TaskRecord, container: Container, watched: _Watched, ingress: str) -> None:
-        listeners = await listeners_of(container)
-        if listeners is None:
+    def _shares_network(self, record: TaskRecord) -> bool:
+        task = record.task
+        has_sidecar = any(other.task.shares_network_of == task.id for other in self._agent.records)
+        is_on_host = any(attachment.target == "host" for attachment in task.spec.networks)
+        return has_sidecar or is_on_host or bool(task.shares_network_of)
+
+    async def _look(self, record: TaskRecord, container: Container, watched: _Watched) -> None:
+        watched.reader.is_shared |= self._shares_network(record)
+        reading = await _read_in(container, watched.reader.read)
+        now_s = time.monotonic()
+        if reading is None:
+            watched.unreadable_since_s = watched.unreadable_since_s or now_s
+            if now_s - watched.unreadable_since_s >= _UNREADABLE_AFTER_S and self._agent.engine_up:
+                self._report(record, watched, record.image_port, decide=False)
             return
-        if listeners != watched.listeners:
-            watched.listeners = listeners
-            watched.changed_s = time.monotonic()
-        if not _publishes_one_port(record):  # routes take that one, so a report would be a needless commit
-            steady_s = time.monotonic() - watched.changed_s if record.state == TASK_STATE_RUNNING else 0.0
-            port = image_port(record.image_port, container.exposed_ports, listeners, steady_s)
-            if port != record.image_port:
-                self._agent.post(ImagePortFound(record.task.id, port))
+        watched.unreadable_since_s = None
+        if watched.listeners is None:  # after a restart of the daemon, these ports are not new
+            with suppress(OSError):
+                watched.history.note(reading.own_listeners, (), now_s - age_s(container.pid))
+        watched.history.note(reading.own_listeners, reading.reached_ports, now_s)
+        if reading.listeners != watched.listeners:
+            watched.listeners = reading.listeners
+            watched.changed_s = now_s
+        port, ingress = record.image_port, self._ingress_address(record)
+        if ingress and not _publishes_one_port(record):  # routes take that one, so a report would be a needless commit
+            steady_s = now_s - watched.changed_s if record.state == TASK_STATE_RUNNING else 0.0
+            port = image_port(port, container.exposed_ports, reading.listeners, steady_s)
+        if ingress:  # before the report, which brings traffic
+            await self._redirect(record, container, watched, reading.listeners)
+        self._report(record, watched, port, decide=sockets_decide(container))
+
+    def _report(self, record: TaskRecord, watched: _Watched, port: ImagePort, *, decide: bool) -> None:
+        sockets = watched.history.sockets(decide=decide) if reports_sockets(record.task) else None
+        if _runs_on(record) and (port, sockets) != (record.image_port, record.sockets):
+            watched.news_s = time.monotonic()
+            self._agent.post(PortsFound(record.task.id, port, sockets))
+
+    async def _redirect(
+        self, record: TaskRecord, container: Container, watched: _Watched, listeners: list[Listener]
+    ) -> None:
+        ingress = self._ingress_address(record)
         others = [joined.address for joined in record.task.networks if joined.address not in ("", ingress)]
         if (wanted := redirections(listeners, ingress, others)) != watched.redirections:
             try:
@@ -126,6 +166,15 @@ class ListenerWatch:
                 log.warning("a task is reached at only one of its addresses", task_id=record.task.id, error=str(error))
             else:
                 watched.redirections = wanted
+
+
+def _runs_on(record: TaskRecord) -> bool:
+    return record.running and record.wanted and not (record.ended or record.process_ended)
+
+
+def _pause_s(record: TaskRecord, steady_s: float) -> float:
+    may_be_awaited = record.sockets is not None and record.sockets.decide and steady_s < LISTEN_TIMEOUT_S
+    return min(steady_s * (_PAUSE_PER_AWAITED_S if may_be_awaited else _PAUSE_PER_STEADY_S), _MAX_PAUSE_S)
 
 
 def _publishes_one_port(record: TaskRecord) -> bool:

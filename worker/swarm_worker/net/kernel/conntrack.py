@@ -15,10 +15,12 @@ import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_network
+from itertools import islice
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.kernel.raw_netlink import CREATE, NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
+from swarm_worker.net.kernel.sockets import Connection
 from swarm_worker.net.kernel.tickle import End, tickle
 
 # From linux/netfilter/nfnetlink_conntrack.h.
@@ -31,7 +33,7 @@ _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _ESTABLISHED = 1, 1, b"\3"  # in its protocol info
 _ANY_SEQUENCE_NUMBER = {4: b"\x08\x08", 5: b"\x08\x08"}  # IP_CT_TCP_FLAG_BE_LIBERAL and its mask, in both directions
 _NAT_ADDRESS, _NAT_PORTS, _NAT_PORT = {IPV4: 1, IPV6: 4}, 3, 1
-_SOURCE_NAT, _DESTINATION_NAT = 1 << 4, 1 << 5  # in its status
+_ASSURED, _SOURCE_NAT, _DESTINATION_NAT = 1 << 2, 1 << 4, 1 << 5  # in its status
 
 _ENTRY_TIMEOUT_S = 5
 
@@ -93,6 +95,21 @@ def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> se
         connections = (attributes(entry, _HEADER_BYTES) for entry in table.dump(_GET, _header(family)))
         endpoints = {_endpoint(one) for one in connections if int.from_bytes(one[_STATUS]) & _DESTINATION_NAT}
     return {str(one) for one in map(ip_address, endpoints) if any(one in network for network in networks)} - known
+
+
+def connections(ports: Collection[int], limit: int) -> set[Connection]:
+    """Return the TCP connections to these ports that came about lately, among the first `limit` entries."""
+    has_hint = re.compile(b"|".join(re.escape(attribute(_SOURCE_PORT, port.to_bytes(2))) for port in ports)).search
+    found = set()
+    with _table() as table:
+        for entry in filter(has_hint, islice(table.dump(_GET, bytes(_HEADER_BYTES)), limit)):
+            connection = attributes(entry, _HEADER_BYTES)
+            is_tcp = _TCP in attributes(connection.get(_PROTOCOL_INFO, b""))
+            if is_tcp and int.from_bytes(connection[_STATUS]) & _ASSURED:
+                server, client = _ends(IPV4 if entry[0] == socket.AF_INET else IPV6, connection[_REPLY])
+                if (port := int.from_bytes(server.port)) in ports:
+                    found.add(Connection(str(ip_address(client.address)), str(ip_address(server.address)), port))
+    return found
 
 
 def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connection], bool]) -> list[_Connection]:

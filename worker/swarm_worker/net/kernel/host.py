@@ -8,7 +8,7 @@ import socket
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, PROXY_UID, VXLAN_PORT
@@ -65,6 +65,19 @@ def _overlay_subnets(routes: Path) -> list[ipaddress.IPv4Network]:
 def tcp_listeners(proc_net: Path = PROC_NET) -> list[str]:
     """Where programs accept TCP connections, as HOST:PORT."""
     return sorted({join_address(*one) for one in _listeners(proc_net, "tcp")})
+
+
+class TcpOpens(NamedTuple):
+    """How many TCP connections a network namespace has had. One to itself counts as both."""
+
+    begun: int
+    accepted: int
+
+
+def tcp_opens() -> TcpOpens:
+    """Return the counts of the calling thread's namespace."""
+    names, values = (line.split() for line in (PROC_NET / "snmp").read_text().splitlines() if line.startswith("Tcp:"))
+    return TcpOpens(int(values[names.index("ActiveOpens")]), int(values[names.index("PassiveOpens")]))
 
 
 def _listeners(proc_net: Path, protocol: str, except_uid: int | None = None) -> list[tuple[str, int]]:
