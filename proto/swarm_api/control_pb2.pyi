@@ -1155,7 +1155,7 @@ class ServiceProgress(_message.Message):
         VERDICT_UPDATE_PAUSED: ServiceProgress._Verdict.ValueType  # 6
         """failures or a user have paused its update or rollback"""
         VERDICT_ROLLED_BACK: ServiceProgress._Verdict.ValueType  # 7
-        """only from WaitServices: it was rolled back after `since_version`"""
+        """only from WaitServices: the write was rolled back, or replaced before it had converged"""
         VERDICT_REMOVED: ServiceProgress._Verdict.ValueType  # 8
         """it was removed and has no container left, or it never existed"""
 
@@ -1177,7 +1177,7 @@ class ServiceProgress(_message.Message):
     VERDICT_UPDATE_PAUSED: ServiceProgress.Verdict.ValueType  # 6
     """failures or a user have paused its update or rollback"""
     VERDICT_ROLLED_BACK: ServiceProgress.Verdict.ValueType  # 7
-    """only from WaitServices: it was rolled back after `since_version`"""
+    """only from WaitServices: the write was rolled back, or replaced before it had converged"""
     VERDICT_REMOVED: ServiceProgress.Verdict.ValueType  # 8
     """it was removed and has no container left, or it never existed"""
 
@@ -1201,6 +1201,9 @@ class ServiceProgress(_message.Message):
     LOG_TASK_ID_FIELD_NUMBER: _builtins.int
     WAY_BACK_FIELD_NUMBER: _builtins.int
     REBALANCE_WAITS_FOR_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    WAIT_IS_LIMITED_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -1230,6 +1233,10 @@ class ServiceProgress(_message.Message):
     """only from WaitServices: the task whose log may tell why it fails or waits, if any"""
     rebalance_waits_for: _builtins.str
     """what holds up the moves of its tasks; unset if nothing does"""
+    superseded: _builtins.bool
+    """only from WaitServices: a user has replaced the write, and the numbers are of what came later"""
+    wait_is_limited: _builtins.bool
+    """it waits for a task to listen, or for an earlier version to return; the manager ends that wait"""
     @_builtins.property
     def anonymous_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths of anonymous volumes that hold its tasks on their nodes, once written"""
@@ -1245,6 +1252,10 @@ class ServiceProgress(_message.Message):
     @_builtins.property
     def way_back(self) -> _types_pb2.Remedy:
         """only from WaitServices: how to undo the deploy of a stack that has not succeeded"""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """only from WaitServices: after a failure, what serves now and what to consider, as sentences"""
 
     def __init__(
         self,
@@ -1269,10 +1280,13 @@ class ServiceProgress(_message.Message):
         log_task_id: _builtins.str = ...,
         way_back: _types_pb2.Remedy | None = ...,
         rebalance_waits_for: _builtins.str | None = ...,
+        superseded: _builtins.bool = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        wait_is_limited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
     _WhichOneofArgType__rebalance_waits_for: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for"]  # noqa: Y015
@@ -1294,7 +1308,7 @@ class WaitServicesRequest(_message.Message):
     seen_digest: _builtins.str
     """to follow the progress: answer when, and only when, the `digest` is no longer this one"""
     since_version: _builtins.int
-    """a rollback after this version of the state is a failure; 0: after the call began"""
+    """the `version` of the write to judge; 0: the latest write to each service"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """whole ids or names; one that is being removed has only its id"""
@@ -1618,6 +1632,9 @@ class ChangeServicesResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     SKIPPED_JOBS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices"""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesResponse.Changed]:
         """including those that already were as requested"""
@@ -1636,10 +1653,11 @@ class ChangeServicesResponse(_message.Message):
         services: _abc.Iterable[Global___ChangeServicesResponse.Changed] | None = ...,
         skipped_jobs: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "skipped_jobs", b"skipped_jobs", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "skipped_jobs", b"skipped_jobs", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1876,10 +1894,13 @@ class CreateServiceResponse(_message.Message):
     LOGIN_STORED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     login_stored: _builtins.bool
     """false although the request had one: the leader is of release 0.3"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices"""
     @_builtins.property
     def service(self) -> _objects_pb2.Service: ...
     @_builtins.property
@@ -1893,10 +1914,11 @@ class CreateServiceResponse(_message.Message):
         login_stored: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         images_pending: _builtins.bool = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2022,10 +2044,13 @@ class UpdateServiceResponse(_message.Message):
     LOGIN_STORED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     login_stored: _builtins.bool
     """as in CreateServiceResponse"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices"""
     @_builtins.property
     def service(self) -> _objects_pb2.Service: ...
     @_builtins.property
@@ -2039,10 +2064,11 @@ class UpdateServiceResponse(_message.Message):
         login_stored: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         images_pending: _builtins.bool = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "login_stored", b"login_stored", "service", b"service", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2881,6 +2907,9 @@ class UpdateSecretResponse(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     SERVICE_IDS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices"""
     @_builtins.property
     def secret(self) -> _objects_pb2.Secret:
         """without data"""
@@ -2899,10 +2928,11 @@ class UpdateSecretResponse(_message.Message):
         secret: _objects_pb2.Secret | None = ...,
         service_ids: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "service_ids", b"service_ids", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "service_ids", b"service_ids", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3031,6 +3061,9 @@ class UpdateConfigResponse(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     SERVICE_IDS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices"""
     @_builtins.property
     def config(self) -> _objects_pb2.Config: ...
     @_builtins.property
@@ -3047,10 +3080,11 @@ class UpdateConfigResponse(_message.Message):
         config: _objects_pb2.Config | None = ...,
         service_ids: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "service_ids", b"service_ids", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "service_ids", b"service_ids", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4276,6 +4310,7 @@ class DeployStackResponse(_message.Message):
     REMARKS_FIELD_NUMBER: _builtins.int
     STACK_VERSION_FIELD_NUMBER: _builtins.int
     RESTORED_REVISION_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4285,6 +4320,8 @@ class DeployStackResponse(_message.Message):
     """in a dry run: of the stack that it was planned on; 0: there is none"""
     restored_revision: _builtins.int
     """in the dry run of a rollback: the revision that it returns to"""
+    version: _builtins.int
+    """of the state after this write, for `since_version` of WaitServices; 0 in a dry run"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     @_builtins.property
@@ -4321,10 +4358,11 @@ class DeployStackResponse(_message.Message):
         remarks: _abc.Iterable[_types_pb2.FileRemark] | None = ...,
         stack_version: _builtins.int = ...,
         restored_revision: _builtins.int = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
