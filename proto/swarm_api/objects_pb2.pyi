@@ -1069,6 +1069,8 @@ class Task(_message.Message):
         TURN_NONE: Task._Turn.ValueType  # 0
         TURN_OF_UPDATE: Task._Turn.ValueType  # 1
         TURN_OF_MOVE: Task._Turn.ValueType  # 2
+        TURN_MISSED: Task._Turn.ValueType  # 3
+        """it was given up while it waited, so it has never run"""
 
     class Turn(_Turn, metaclass=_TurnEnumTypeWrapper):
         """Why it is only prepared while the task that it replaces runs on. That one stops when this one can start."""
@@ -1076,6 +1078,8 @@ class Task(_message.Message):
     TURN_NONE: Task.Turn.ValueType  # 0
     TURN_OF_UPDATE: Task.Turn.ValueType  # 1
     TURN_OF_MOVE: Task.Turn.ValueType  # 2
+    TURN_MISSED: Task.Turn.ValueType  # 3
+    """it was given up while it waited, so it has never run"""
 
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
