@@ -396,11 +396,32 @@ class PortAssignment(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class TaskPortsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SERVICE_ID_FIELD_NUMBER: _builtins.int
     NETWORK_ID_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     SESSION_AFFINITY_FIELD_NUMBER: _builtins.int
     SHARED_WITH_FIELD_NUMBER: _builtins.int
+    TASK_PORTS_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     network_id: _builtins.str
     """the ingress network"""
@@ -411,6 +432,10 @@ class PortAssignment(_message.Message):
     def shared_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """further services whose tasks get its connections"""
 
+    @_builtins.property
+    def task_ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """by task id, where its release has another target; 0: it gets no connections"""
+
     def __init__(
         self,
         *,
@@ -419,10 +444,11 @@ class PortAssignment(_message.Message):
         port: _types_pb2.PortConfig | None = ...,
         session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType = ...,
         shared_with: _abc.Iterable[_builtins.str] | None = ...,
+        task_ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity", "shared_with", b"shared_with"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity", "shared_with", b"shared_with", "task_ports", b"task_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

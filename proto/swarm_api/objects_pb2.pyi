@@ -16,6 +16,7 @@ from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import floating_pb2 as _floating_pb2
 from swarm_api import log_drain_pb2 as _log_drain_pb2
 from swarm_api import route_certificates_pb2 as _route_certificates_pb2
+from swarm_api import routing_pb2 as _routing_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -1755,6 +1756,7 @@ class Service(_message.Message):
     DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
+    RETIRING_FIELD_NUMBER: _builtins.int
     ROUTES_ADD_TO_LABELS_FIELD_NUMBER: _builtins.int
     LABELS_REACH_ALL_STACKS_FIELD_NUMBER: _builtins.int
     DISRUPTIONS_FIELD_NUMBER: _builtins.int
@@ -1833,6 +1835,8 @@ class Service(_message.Message):
     @_builtins.property
     def rollout(self) -> Global___Rollout: ...
     @_builtins.property
+    def retiring(self) -> Global___Retiring: ...
+    @_builtins.property
     def outcomes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SpecOutcome]:
         """of the specs in `history` with which a release ended"""
 
@@ -1861,6 +1865,7 @@ class Service(_message.Message):
         deletes_volumes: _builtins.bool = ...,
         run: Global___WantedRun | None = ...,
         rollout: Global___Rollout | None = ...,
+        retiring: Global___Retiring | None = ...,
         routes_add_to_labels: _builtins.bool = ...,
         labels_reach_all_stacks: _builtins.bool = ...,
         disruptions: _builtins.int = ...,
@@ -1868,13 +1873,107 @@ class Service(_message.Message):
         default_memory_bytes: _builtins.int = ...,
         outcomes: _abc.Iterable[Global___SpecOutcome] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class Retiring(_message.Message):
+    """What a deploy or an update has removed of a service. It still serves until that change has succeeded."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class KeptRoute(_message.Message):
+        """A route as it was served, on one host name."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ROUTE_FIELD_NUMBER: _builtins.int
+        SOURCE_FIELD_NUMBER: _builtins.int
+        CLOSED_FIELD_NUMBER: _builtins.int
+        TAKES_IMAGE_PORT_FIELD_NUMBER: _builtins.int
+        source: _builtins.str
+        """what had declared it"""
+        closed: _builtins.str
+        """why it refuses every request; empty: it does not"""
+        takes_image_port: _builtins.bool
+        """nothing had named its port"""
+        @_builtins.property
+        def route(self) -> _routing_pb2.Route: ...
+        def __init__(
+            self,
+            *,
+            route: _routing_pb2.Route | None = ...,
+            source: _builtins.str = ...,
+            closed: _builtins.str = ...,
+            takes_image_port: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["route", b"route"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "route", b"route", "source", b"source", "takes_image_port", b"takes_image_port"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    AWAITED_FIELD_NUMBER: _builtins.int
+    ASKED_AT_FIELD_NUMBER: _builtins.int
+    PRUNED_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    NETWORKS_FIELD_NUMBER: _builtins.int
+    HEIRS_FIELD_NUMBER: _builtins.int
+    UNREADY_HEIRS_FIELD_NUMBER: _builtins.int
+    pruned: _builtins.bool
+    """the whole service goes; it is reached only as the next three fields say"""
+    @_builtins.property
+    def awaited(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the ids of the services that have to converge first"""
+
+    @_builtins.property
+    def asked_at(self) -> _timestamp_pb2.Timestamp:
+        """one of them that is rolled back after this has not succeeded"""
+
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Retiring.KeptRoute]: ...
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
+        """published on all nodes"""
+
+    @_builtins.property
+    def networks(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.NetworkAttachmentConfig]:
+        """where it keeps its name, its virtual IP and these aliases"""
+
+    @_builtins.property
+    def heirs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the ids of the services that take over some of these routes or ports"""
+
+    @_builtins.property
+    def unready_heirs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that cannot serve yet, so that this one does"""
+
+    def __init__(
+        self,
+        *,
+        awaited: _abc.Iterable[_builtins.str] | None = ...,
+        asked_at: _timestamp_pb2.Timestamp | None = ...,
+        pruned: _builtins.bool = ...,
+        routes: _abc.Iterable[Global___Retiring.KeptRoute] | None = ...,
+        ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
+        networks: _abc.Iterable[_types_pb2.NetworkAttachmentConfig] | None = ...,
+        heirs: _abc.Iterable[_builtins.str] | None = ...,
+        unready_heirs: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["asked_at", b"asked_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_at", b"asked_at", "awaited", b"awaited", "heirs", b"heirs", "networks", b"networks", "ports", b"ports", "pruned", b"pruned", "routes", b"routes", "unready_heirs", b"unready_heirs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Retiring: _TypeAlias = Retiring  # noqa: Y015
 
 @_typing.final
 class Rollout(_message.Message):
