@@ -14,7 +14,7 @@ from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceErro
 from swarm_manager.control import guard_checks, protection_checks
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_checks import resolve_spec
-from swarm_manager.control.service_updates import restarted, rolled_back, with_grace, with_spec
+from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.state.objects import copy_of
@@ -85,5 +85,6 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
         changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
     if request.HasField("stop_grace_period"):
         changed = with_grace(changed, request.stop_grace_period)
+    changed = accepting_rollback(view, changed)
     if changed != service:
         changes.update(changed)

@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.spec_changes import (
     spec_before_update,
     start_over,
 )
+from swarm_manager.core.orchestrate.write_verdict import is_undone
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
@@ -51,12 +52,41 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     return changed
 
 
+def accepting_rollback(view: View, service: Service) -> Service:
+    """Return the service as a user has asked for it, so that an earlier automatic rollback fails no more waits."""
+    if not is_undone(view, service):
+        return service
+    changed = copy_of(service)
+    changed.update_status.accepted = True
+    return changed
+
+
+def retried_if_corrected(view: View, service: Service, changed: Service, at: Timestamp) -> Service:
+    """Return `changed` with its failed update resumed, if the change is about where or how soon tasks must listen."""
+    if _listening(service.spec) == _listening(changed.spec) or not _can_retry(view, changed):
+        return changed
+    return resumed(changed, caller_name(), at)
+
+
+def _listening(spec: ServiceSpec) -> tuple[object, ...]:
+    return spec.routes, spec.endpoint, spec.update.HasField("listen_timeout"), spec.update.listen_timeout
+
+
+def _can_retry(view: View, service: Service) -> bool:
+    """Say whether the update has failed, and left no slot dead: a resume would pass over that, and risk the next."""
+    if not service.update_status.failed or service.update_status.state not in _RESUMED:
+        return False
+    return all(is_live(task) for task in view.tasks_of_service(service.id).values() if is_wanted(task))
+
+
 def run_again_if_due(view: View, service: Service, deployed: Service, at: Timestamp) -> Service:
     """Return `deployed`, which is the service after a deploy, with another run if it is a changed job or has failed."""
     if is_other_job(service.spec, deployed.spec) or _last_run_had_other_image(view, deployed):
         again = copy_of(deployed)
         again.job_iteration.index = service.job_iteration.index + 1
         return again
+    if _can_retry(view, deployed):
+        return resumed(accepting_rollback(view, deployed), caller_name(), at)
     is_active = any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(service.id).values())
     if is_active or deployed.spec.HasField("schedule") or is_replacing(service.spec, deployed.spec):
         return deployed
@@ -280,6 +310,12 @@ def previous_spec(service: Service) -> ServiceSpec:
     before = spec_before_update(service) if service.update_status.state in _IN_PROGRESS else None
     if before is not None:
         return before
-    if (previous := last_usable_spec(service)) is None:
-        raise RefusedError(f"Service {service.spec.annotations.name} has no earlier version to go back to.")
-    return previous
+    if (previous := last_usable_spec(service)) is not None:
+        return previous
+    name = service.spec.annotations.name
+    if not service.history:
+        raise RefusedError(f"Service {name} has no earlier version to go back to.")
+    raise RefusedError(
+        f"Service {name} has no earlier version that worked",
+        Remedy(action="Correct the service, or choose a version.", cli="correct it, or choose a version with --to"),
+    )

@@ -6,13 +6,15 @@ from hashlib import sha256
 
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
 from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Service
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
+from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.telling_task import telling_task
-from swarm_manager.core.orchestrate.update import was_rolled_back
+from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_write
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 from swarm_manager.errors import BadRequestError
@@ -61,15 +63,12 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
         service = view.referred_to(SERVICE, reference)
         if service is not None and is_visible(service):
             found.CopyFrom(progress(view, service.id, now_ns, stable_ns))
-            if was_rolled_back(service, since):
-                found.verdict, found.reason = ServiceProgress.VERDICT_ROLLED_BACK, service.update_status.message
-            is_unfinished = found.verdict in _FAILURES or found.verdict == found.VERDICT_WAITING
-            if is_unfinished and (remedy := way_back(view, service)) is not None:
-                found.way_back.CopyFrom(remedy)
-            is_undone = found.verdict == found.VERDICT_ROLLED_BACK
-            task = telling_task(view, service, now_ns, was_rolled_back=is_undone) if is_unfinished else None
-            if task is not None and is_visible(task):
-                found.log_task_id = task.id
+            means_undone_write = not request.since_version and is_undone(view, service)
+            version = min(since, service.spec_version.index - 1) if means_undone_write else since
+            judge_write(view, service, version, found)
+            _add_advice(view, service, found, now_ns)
+            if found.log_task_id and not is_visible(view.tasks[found.log_task_id]):
+                found.log_task_id = ""
             response.services[reference].CopyFrom(service)
             response.services[reference].ClearField("history")
             digest.update(service.meta.version.SerializeToString())
@@ -80,6 +79,20 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
         digest.update(found.SerializeToString())
     response.digest = digest.hexdigest()
     return response
+
+
+def _add_advice(view: View, service: Service, found: ServiceProgress, now_ns: int) -> None:
+    if found.superseded or found.verdict not in (*_FAILURES, found.VERDICT_WAITING):
+        return
+    if (remedy := way_back(view, service)) is not None:
+        found.way_back.CopyFrom(remedy)
+    was_rolled_back = found.verdict == found.VERDICT_ROLLED_BACK
+    if (task := telling_task(view, service, now_ns, was_rolled_back=was_rolled_back)) is not None:
+        found.log_task_id = task.id
+    if found.verdict == found.VERDICT_UPDATE_PAUSED or (was_rolled_back and is_undone(view, service)):
+        found.notes.extend(failure_notes(view, service))
+    elif found.verdict == found.VERDICT_FAILED:
+        found.notes.extend(held_up_notes(view, service, sees(view)))
 
 
 def _is_answer(request: WaitServicesRequest, response: WaitServicesResponse) -> bool:

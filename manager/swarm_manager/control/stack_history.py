@@ -25,9 +25,11 @@ from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
 from swarm_api.text.enums import label
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.orchestrate.spec_fates import never_worked
 from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED, judged, last_that_worked
 from swarm_manager.core.orchestrate.stack_outcome import request_of as request_of
 from swarm_manager.core.state.members import members_of
@@ -109,13 +111,29 @@ def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
 def rollback_target(view: View, stack: Stack, number: int) -> tuple[StackRevision, list[str]]:
     """Return the revision with this number, or for 0 the last earlier one that worked, and what to warn of."""
     named = find_revision(view, stack, number)
-    revision = named if number else last_that_worked(stack.history[1:]) or named
+    revision = named if number else last_that_worked(stack.history[1:]) or _last_usable(view, stack)
     if named.outcome not in (FAILED, UNFINISHED):
         return revision, []
     end = "failed" if named.outcome == FAILED else "never converged"
     if revision.number == named.number:
         return revision, [f"Revision {named.number} {end} when it was deployed."]
-    return revision, [f"Revision {named.number} {end}, so this goes back to {revision.number}, the last that worked."]
+    which = "which did not succeed either" if revision.outcome in (FAILED, UNFINISHED) else "the last that worked"
+    return revision, [f"Revision {named.number} {end}, so this goes back to {revision.number}, {which}."]
+
+
+def _last_usable(view: View, stack: Stack) -> StackRevision:
+    """Return the newest earlier revision that brings back no release whose tasks never worked."""
+    services = members_of(view, SERVICE, name_of(stack))
+    for revision in stack.history[1:]:
+        if not any(never_worked(service, revision.version) for service in services):
+            return revision
+    raise RefusedError(
+        f"Stack {name_of(stack)} has no earlier revision that worked",
+        Remedy(
+            action="Deploy a corrected version, or choose a revision.",
+            cli="deploy a corrected version, or choose a revision with --to",
+        ),
+    )
 
 
 def restoring(view: View, revision: StackRevision) -> DeployStackRequest:

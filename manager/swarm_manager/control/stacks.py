@@ -46,7 +46,13 @@ from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import references, refuse_in_use, users_of, visible_members
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
-from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_spec
+from swarm_manager.control.service_updates import (
+    accepting_rollback,
+    restarted,
+    returned_to,
+    run_again_if_due,
+    with_spec,
+)
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import previous_folder, record_folder
 from swarm_manager.control.stack_plan import add_details
@@ -366,6 +372,8 @@ class Deployment:
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
         changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores)))
         if changed is existing:
+            if (accepted := accepting_rollback(self._before, existing)) is not existing:
+                self._changes.update(accepted)
             self._note(existing, StackChange.ACTION_UNCHANGED)
             return
         changed.endpoint.CopyFrom(found.endpoint)  # without the ports that it gave up: others get them in this commit

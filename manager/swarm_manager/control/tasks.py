@@ -11,6 +11,7 @@ from swarm_manager.control.permitted import select
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
+from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.state.snapshot import View
 
 
@@ -43,7 +44,7 @@ def _candidates(view: View, request: ListTasksRequest) -> Iterable[Task]:
         if nodes is not None and task.node_id not in nodes:
             continue
         if not request.desired_states or task.desired_state in request.desired_states:
-            yield waits.explained(task)
+            yield waits.explained(with_note(view, task))
 
 
 def _ids(view: View, kind: Kind[Any], names: Iterable[str]) -> set[str] | None:

@@ -28,13 +28,14 @@ from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 from google.protobuf.message import Message
+from swarm_api._write_versions import VersionedReply
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import permitted, web_checks
+from swarm_manager.control import permitted, spec_outcomes, web_checks
 from swarm_manager.control.admission import admit
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import Outcome, reused_id
@@ -73,8 +74,9 @@ async def write(
         if known is not None:
             if (conflict := reused_id(known, fingerprint)) is not None:
                 raise RefusedError(conflict.reason)
-            return builder, _as_committed(reply_type.FromString(known.reply), snapshot, is_repeated=True)
-        return builder, decide_and_check(decide, snapshot, builder)
+            first = _with_version(reply_type.FromString(known.reply), known.index)
+            return builder, _as_committed(first, snapshot, is_repeated=True)
+        return builder, _with_version(decide_and_check(decide, snapshot, builder), snapshot.index)
 
     conflict: Conflict | None = None
     if store not in _turns:
@@ -101,7 +103,7 @@ async def write(
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
             outcome = await _uninterrupted(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
-            return _as_committed(reply_type.FromString(outcome.reply), store.snapshot)
+            return _as_committed(_with_version(reply_type.FromString(outcome.reply), outcome.index), store.snapshot)
         conflict = outcome
     if conflict is None:
         raise VersionConflictError("Others keep changing what this request is about; try again.")
@@ -119,6 +121,7 @@ def decide_and_check(decide: Decide[M], snapshot: Snapshot, changes: ChangeSetBu
     permitted.check(snapshot, changes)
     web_checks.check(snapshot, changes.change_set)
     admit(snapshot, changes, reply)
+    spec_outcomes.record(snapshot, changes)
     return reply
 
 
@@ -155,6 +158,12 @@ def _remembered(reply: Message) -> bytes:
         if kind is not None and isinstance(value, kind.message):
             value.CopyFrom(kind.message(id=value.id))
     return kept.SerializeToString()
+
+
+def _with_version(reply: M, version: int) -> M:
+    if isinstance(reply, VersionedReply):
+        reply.version = version
+    return reply
 
 
 def _as_committed(reply: M, view: View, *, is_repeated: bool = False) -> M:

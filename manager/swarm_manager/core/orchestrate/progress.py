@@ -35,6 +35,7 @@ from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
+from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
 from swarm_manager.core.schedule.pipeline import waits_for_node
@@ -162,17 +163,30 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason
     _note_lost_data(view, current_idle, found, now_ns)
+    found.wait_is_limited = any(_has_time_to_listen(view, task, is_outdated) for task in current_idle)
     _note_fallback(view, idle, found, now_ns)
     return found
+
+
+def _has_time_to_listen(view: View, task: Task, is_outdated: Test) -> bool:
+    """Say whether the time for a proof runs. Only a slot's first try counts, as restarts could go on forever."""
+    previous = view.tasks.get(task.replaces)
+    is_first_try = previous is None or is_outdated(previous)
+    return is_first_try and view.is_known_to_run(task) and awaits_proof(task) and not is_overdue(task)
 
 
 def _note_fallback(view: View, idle: list[Task], found: ServiceProgress, now_ns: int) -> None:
     """Hold the verdict on a failed update back for a while, so that the earlier release serves when a wait ends."""
     returning = (task for task in idle if task.falls_back and is_live(task) and not was_proven(task))
-    task = min((task for task in returning if now_ns < created_ns(task) + _FALLBACK_NS), key=slot_key, default=None)
+    task = min((task for task in returning if now_ns < _due_back_ns(task)), key=slot_key, default=None)
     if task is not None and found.verdict == found.VERDICT_UPDATE_PAUSED:
         found.verdict = found.VERDICT_WAITING
         found.reason = found.waiting_for = f"{_place(view, task)} starts the earlier version again; {found.reason}"
+        found.wait_is_limited = True
+
+
+def _due_back_ns(task: Task) -> int:
+    return created_ns(task) + _FALLBACK_NS + 2 * task.proof.before.opened_after_s * SECOND_NS
 
 
 def _note_lost_data(view: View, current: list[Task], found: ServiceProgress, now_ns: int) -> None:
@@ -278,6 +292,8 @@ def _paused(view: View, wanted: list[Task]) -> str:
 
 
 def _waiting_for(view: View, wanted: list[Task]) -> str:
+    stood_in_for = {task.replaces for task in wanted if task.stands_in and is_assigned(task)}
+    wanted = [task for task in wanted if task.id not in stood_in_for]
     waiting = (t for t in wanted if not view.is_known_to_run(t) and t.status.state != TASK_STATE_COMPLETE)
     unready = [task for task in wanted if task.status.unready and not view.node_is_gone(task.node_id)]
     task = min(unready or waiting, key=lambda t: (t.slot, t.node_id, t.id), default=None)
@@ -293,7 +309,7 @@ def _waiting_for(view: View, wanted: list[Task]) -> str:
         return f"{_place(view, task)} waits for its node {node_name(node)}, which is {why}"
     if not task.status.err and (problem := _failure_before(view, task)):
         return f"{_place(view, task)} is restarting: {problem}"
-    why = task.status.err or _from_previous(view, task) or message_of(task.status)
+    why = task.status.err or _from_previous(view, task) or message_of(with_note(view, task).status)
     state = state_name(task.status.state)
     says_it = why.startswith(state)  # such as "assigned to a node"
     return f"{_place(view, task)} is {why if says_it else f'{state}: {why}' if why else state}"

@@ -4,12 +4,13 @@ The proposer of the change decides this and writes it into the same entry; the s
 """
 
 from swarm_api.defaults import UPDATE_MONITOR_S
-from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.objects_pb2 import Service, SpecRevision, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig, UpdateConfig
 
+from swarm_manager.core.orchestrate.spec_fates import never_worked
 from swarm_manager.core.releases import is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
@@ -91,10 +92,10 @@ def spec_before_update(service: Service) -> ServiceSpec | None:
     if service.HasField("canary"):
         return service.canary.stable
     held = oldest_held(service)
-    is_held = held is not None and is_replacing(held.spec, service.spec)
+    is_held = held is not None and is_replacing(held.spec, service.spec) and _is_usable(service, held)
     updated_to = service.spec
     for revision in service.history:
-        is_usable = revision == held if is_held else is_admitted(service, revision.spec)
+        is_usable = revision == held if is_held else _is_usable(service, revision)
         if is_usable and is_replacing(revision.spec, service.spec):
             restored = copy_of(revision.spec)
             if restored.HasField("replicated") and updated_to.replicated != service.spec.replicated:
@@ -105,8 +106,14 @@ def spec_before_update(service: Service) -> ServiceSpec | None:
 
 
 def last_usable_spec(service: Service) -> ServiceSpec | None:
-    """Return the previous spec, passing over other releases that were never admitted; None if there is none."""
+    """Return the previous spec, passing over those that were never admitted or never worked; None if none is left."""
     if not service.HasField("previous_spec"):
         return None
-    earlier = (service.previous_spec, *(revision.spec for revision in service.history))
-    return next((spec for spec in earlier if is_admitted(service, spec) or not is_replacing(spec, service.spec)), None)
+    earlier = service.history or [SpecRevision(spec=service.previous_spec)]
+    return next((revision.spec for revision in earlier if _is_usable(service, revision)), None)
+
+
+def _is_usable(service: Service, revision: SpecRevision) -> bool:
+    if never_worked(service, revision.version.index):
+        return False
+    return is_admitted(service, revision.spec) or not is_replacing(revision.spec, service.spec)

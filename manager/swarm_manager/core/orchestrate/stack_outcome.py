@@ -10,18 +10,16 @@ from collections.abc import Iterator, Sequence
 from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Stack, StackRevision, Task
-from swarm_api.spec.modes import is_job
+from swarm_api.objects_pb2 import Service, Stack, StackRevision
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_failure, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, Remedy
+from swarm_api.states import is_failure
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.canary import is_held_back
-from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS, probation_ns, progress, running_since_ns
+from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.orchestrate.reconciler import created_ns
+from swarm_manager.core.orchestrate.release_outcome import is_crashing
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, is_switched_off
-from swarm_manager.core.orchestrate.start_order import update_waits_for
-from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.update import was_rolled_back
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -90,7 +88,7 @@ def _outcomes(
         service = view.named(SERVICE, name)
         if service is None:
             yield name, SUCCEEDED if has_succeeded else UNFINISHED
-        elif worked_version < _release_version(service) <= revision.version and _keeps_crashing(view, service, now_ns):
+        elif worked_version < _release_version(service) <= revision.version and is_crashing(view, service, now_ns):
             yield name, FAILED  # also after it ran for long enough to converge
         elif not has_succeeded and service.spec_version.index > worked_version:
             yield name, _outcome(view, service, deployed, revision, now_ns)
@@ -123,21 +121,6 @@ def _essentials(spec: ServiceSpec) -> tuple[object, ...]:
     container.ClearField("secrets")
     container.ClearField("configs")
     return container, spec.task.placement, spec.task.resources, is_switched_off(spec)
-
-
-def _keeps_crashing(view: View, service: Service, now_ns: int) -> bool:
-    """Say whether all tasks of the service's release are in a crash loop, although its dependencies are ready."""
-    is_outdated = outdated_test(view, service)
-
-    def is_looping(task: Task) -> bool:
-        probation = probation_ns(view, task, is_outdated)
-        has_outlived = view.is_known_to_run(task) and now_ns - running_since_ns(task) >= probation
-        return probation > STABLE_AFTER_CRASH_NS and not has_outlived
-
-    current = [task for task in view.tasks_of_service(service.id).values() if is_wanted(task) and not is_outdated(task)]
-    if is_job(service.spec) or not current or any(task.status.state == TASK_STATE_COMPLETE for task in current):
-        return False
-    return all(map(is_looping, current)) and not update_waits_for(view, service)
 
 
 def _release_version(service: Service) -> int:

@@ -14,6 +14,7 @@ from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_WARNI
 from swarm_api.routes_pb2 import RouteTarget
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.snapshot import View
@@ -118,7 +119,7 @@ def _accepts_connections(evidence: Evidence) -> bool:
 
 
 def _is_starting(view: View, target: Target, evidence: Evidence, now_ns: int) -> bool:
-    if not target.task_id or evidence.reached_since_s < inf:
+    if not target.task_id or evidence.reached_since_s < inf or is_overdue(view.tasks[target.task_id]):
         return False
     running_ns = now_ns - ns(view.tasks[target.task_id].status.running_since)
     return running_ns < (SLOW_START_NS if evidence.listeners == [] else _START_NS)

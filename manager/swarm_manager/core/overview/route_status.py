@@ -6,6 +6,7 @@ from dataclasses import replace
 from swarm_api.addresses import join_address, split_address
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Task
 from swarm_api.overview_pb2 import (
     SEVERITY_BUSY,
     SEVERITY_ERROR,
@@ -35,6 +36,7 @@ from swarm_manager.core.routes.ownership import Conflict
 from swarm_manager.core.routes.probes import Target
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.routes.targets import DEFAULT_WEIGHT, USUAL, host_endpoints, special_targets, tasks_of_route
+from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_live, is_serving
 from swarm_manager.core.state.snapshot import View
 
@@ -214,6 +216,14 @@ def without_targets(view: View, route: EffectiveRoute, now_ns: int) -> tuple[Jud
     return Judgement(severity=severity, state="no targets", reason=reason), remedy
 
 
+def _expected_to_serve(view: View, route: EffectiveRoute) -> list[Task]:
+    """Return the route's tasks, without successors that wait for their turn, and lost tasks that have a stand-in."""
+    tasks = [task for task in tasks_of_route(view, route) if is_wanted(task) and is_live(task)]
+    stood_in_for = {task.replaces for task in tasks if task.stands_in}
+    lost = {task.id for task in tasks if task.id in stood_in_for and view.node_is_gone(task.node_id)}
+    return [task for task in tasks if task.id not in lost and outgoing_task(view, task) is None]
+
+
 def route_targets(view: View, route: EffectiveRoute) -> list[RouteTarget]:
     """Return where the route's requests go, and the tasks that are not ready for them."""
     if route.closed or route.route.HasField("redirect"):
@@ -223,7 +233,7 @@ def route_targets(view: View, route: EffectiveRoute) -> list[RouteTarget]:
         RouteTarget(name="manager", node=view.name_of_node(node_id), address=address, serving=True)
         for node_id, address in sorted(special.managers.items())
     ]
-    tasks = (task for task in tasks_of_route(view, route) if is_wanted(task) and is_live(task))
+    tasks = _expected_to_serve(view, route)
     on_hosts = host_endpoints(view)
     for task in sorted(tasks, key=lambda task: (task.slot, task.id)):
         node = view.name_of_node(task.node_id)

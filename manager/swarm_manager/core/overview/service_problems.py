@@ -11,7 +11,9 @@ from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.orchestrate.budget import way_past
+from swarm_manager.core.orchestrate.failure_notes import failure_notes
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
+from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.orchestrate.reconciler import slot_key
 from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
 from swarm_manager.core.orchestrate.stack_outcome import way_back
@@ -48,7 +50,8 @@ def service_problems(
     for cause in Cause:
         if hit := [trouble for trouble in troubles if trouble.cause is cause]:
             yield _of_tasks(view, min(hit, key=lambda trouble: slot_key(trouble.task)), len(hit) - 1)
-    if progress.verdict == progress.VERDICT_UPDATE_PAUSED:
+    falls_back = progress.verdict == progress.VERDICT_WAITING and service.update_status.failed
+    if progress.verdict == progress.VERDICT_UPDATE_PAUSED or falls_back:
         yield _paused_update(view, service, progress.reason)
     elif service.update_status.blocked_by:
         yield _blocked_update(service)
@@ -79,7 +82,8 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
         log_task_id=_with_log(view, first.attempts),
     )
     if first.cause is Cause.TASK_UNREADY:
-        problem.since.CopyFrom(first.task.status.readiness_changed_at)
+        task = first.task
+        problem.since.CopyFrom(task.proof.overdue_at if is_overdue(task) else task.status.readiness_changed_at)
         problem.log_task_id = first.task.id
     problem.remedy.action = _after_failure(first.attempts[0]) if first.attempts else _end_of_wait(view, first)
     service = first.task.service_annotations.name
@@ -97,6 +101,8 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
 def _end_of_wait(view: View, trouble: Trouble) -> str:
     if trouble.cause is Cause.DATA_LOST:
         return "Bring the data back, restore a backup, or give them up so that the task starts empty."
+    if is_overdue(trouble.task):
+        return "Read its log. Make it listen on that port of 0.0.0.0, or change the service's listen timeout."
     if trouble.cause is Cause.TASK_UNREADY:
         return "Read its log. It is not restarted, and gets traffic again when its check passes."
     if trouble.cause is Cause.NO_ADDRESS:
@@ -149,11 +155,12 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
     else:
         what, action, command = "update", "Roll it back, deploy a corrected version, or resume it.", "rollback"
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
+    notes = failure_notes(view, service) if update.failed else ()
     return Problem(
         kind="update_paused",
         severity=SEVERITY_WARNING,
         title=f"The {what} of {name} is paused",
-        reason=sentence(reason),
+        reason=" ".join((sentence(reason), *notes)),
         remedy=way_back(view, service) or alone,
         log_task_id=_with_log(view, failures),
     )
@@ -199,7 +206,8 @@ def _unplanned(service: Service) -> Problem:
 
 def _failures(view: View, service: Service) -> list[Task]:
     """Return the service's failed tasks, the latest first."""
-    failed = (task for task in view.tasks_of_service(service.id).values() if is_failure(task.status))
+    tasks = view.tasks_of_service(service.id).values()
+    failed = (task for task in tasks if is_failure(task.status) or task.proof.HasField("overdue_at"))
     return sorted(failed, key=lambda task: (ns(task.status.timestamp), task.id), reverse=True)
 
 

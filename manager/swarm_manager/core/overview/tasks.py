@@ -30,9 +30,12 @@ from swarm_manager.core.orchestrate.progress import (
     probation_ns,
     running_since_ns,
 )
+from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
+from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.overview.problems import sentence
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.schedule.pipeline import outgoing_task
+from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -95,7 +98,7 @@ class TaskJudge:
 
     def may_have_trouble(self, task: Task) -> bool:
         """Say whether the task's row can add to `troubles` or `due_ns`."""
-        return bool(task.replaces or task.status.err or task.status.unready) or not is_live(task)
+        return bool(task.replaces or task.status.err or task.status.unready) or is_overdue(task) or not is_live(task)
 
     def row(self, task: Task) -> TaskRow:
         """Describe a task that is shown."""
@@ -122,7 +125,10 @@ class TaskJudge:
         if attempts:
             severity = SEVERITY_WARNING if is_failure(attempts[0].status) else SEVERITY_BUSY
             return Judgement(severity=severity, state="restarting", reason=_how_it_ended(attempts[0]))
-        return _by_status(self._disconnect_waits.explained(task).status)
+        status = self._disconnect_waits.explained(with_note(self._view, task)).status
+        if status.state == TASK_STATE_RUNNING and awaits_proof(task) and not status.container.paused:
+            return Judgement(severity=SEVERITY_BUSY, state="starting", reason=f"It {missing_proof(task)}.")
+        return _by_status(status)
 
     def _is_away(self, task: Task) -> bool:
         if task.status.state == task.desired_state == TASK_STATE_RUNNING:
@@ -138,7 +144,8 @@ class TaskJudge:
         if status.err == self._disconnect_waits.awaited_silence(task):  # planned, and it ends by itself
             return None
         if status.waiting_for in _WAITS and self._has_passed(ns(task.meta.created_at) + _PATIENCE_NS):
-            return Trouble(_WAITS[status.waiting_for], task, sentence(status.err))
+            meanwhile = "" if outgoing_task(self._view, task) is None else " The old task runs on."
+            return Trouble(_WAITS[status.waiting_for], task, sentence(status.err) + meanwhile)
         return None
 
     def _failure(self, task: Task, attempts: tuple[Task, ...]) -> Trouble | None:
@@ -146,6 +153,8 @@ class TaskJudge:
             return Trouble(Cause.TASK_FAILED, task, _how_it_ended(task), attempts or (task,))
         if task.status.unready:
             return Trouble(Cause.TASK_UNREADY, task, sentence(task.status.err))
+        if is_overdue(task):
+            return Trouble(Cause.TASK_UNREADY, task, f"It {missing_proof(task)}.")
         if not attempts:
             return None
         failed_at_once = is_failure(attempts[0].status) and lifetime_ns(attempts[0]) < STABLE_AFTER_CRASH_NS
@@ -156,6 +165,8 @@ class TaskJudge:
 
     def _attempts(self, task: Task) -> tuple[Task, ...]:
         """Return the slot's latest bad ends in a row; none once this task has proved itself."""
+        if task.falls_back:  # the failures before it are those of another release
+            return ()
         attempts: list[Task] = []
         earlier = self._view.tasks.get(task.replaces) if is_live(task) else task
         while earlier is not None and len(attempts) < _MAX_ATTEMPTS and self._ended_badly(earlier):

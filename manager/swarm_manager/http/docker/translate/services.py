@@ -11,6 +11,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.core.orchestrate.spec_changes import host_ports_of, is_host_port
+from swarm_manager.core.state.objects import is_live, is_withheld
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.service_spec import ENDPOINT_SPEC, PORT, SERVICE_SPEC, TASK_SPEC
 from swarm_manager.http.docker.translate.swarm_objects import meta_json
@@ -54,7 +55,8 @@ def status_json(service: Service, progress: ServiceProgress) -> Json:
 def task_json(task: Task, networks: Networks) -> Json:
     """Return a task."""
     # In Swarm mode only a healthy task is running, and proxies choose their targets by that.
-    state = TaskState.TASK_STATE_STARTING if task.status.unready else task.status.state
+    is_unready = task.status.unready or (is_live(task) and is_withheld(task))
+    state = TaskState.TASK_STATE_STARTING if is_unready else task.status.state
     status: Json = {
         "Timestamp": format_time(task.status.timestamp),
         "State": label(TaskState, state),

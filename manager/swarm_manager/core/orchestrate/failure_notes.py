@@ -1,0 +1,60 @@
+"""What a user has to know after a failed deploy besides its cause: what serves now, and what limits the ways on."""
+
+from collections.abc import Callable, Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_job
+
+from swarm_manager.core.orchestrate.reconciler import created_ns
+from swarm_manager.core.orchestrate.slot_release import has_run_on_data
+from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK
+from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def failure_notes(view: View, service: Service) -> Iterator[str]:
+    """Yield sentences about a service whose update has failed."""
+    if is_job(service.spec):
+        return
+    yield _what_serves(view, service)
+    began_ns = ns(service.update_status.started_at)
+    tried = [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
+    if service.update_status.failed and any(has_run_on_data(task) and not view.is_ready(task) for task in tried):
+        yield (
+            "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
+            "one can still read them, or else after restoring a backup."
+        )
+    if any(task.proof.HasField("overdue_at") for task in tried):
+        yield (
+            "If it needs more time, raise deploy.update_config.x-listen-timeout (--update-listen-timeout); "
+            "if it is not meant to listen there, set that to 0."
+        )
+
+
+def held_up_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
+    """Yield a sentence that names the services which keep their earlier release, as after a failed migration."""
+    dependents = (view.services[key] for key in view.dependents.get(name_of(failed), ()))
+    stalled = (service for service in dependents if service.rollout.stalled and is_visible(service))
+    serving = (service for service in stalled if any(map(view.is_ready, view.tasks_of_service(service.id).values())))
+    if names := sorted(map(name_of, serving)):
+        yield f"Now serving: the earlier version of {', '.join(names)}."
+
+
+def _what_serves(view: View, service: Service) -> str:
+    """Say how many tasks of which version work."""
+    ready = list(filter(view.is_ready, view.tasks_of_service(service.id).values()))
+    if not ready:
+        return "No task serves now."
+    if service.HasField("restart_asked_at"):
+        return f"Now serving: {_tasks(len(ready))}."
+    outdated = sum(map(outdated_test(view, service), ready))
+    earlier = len(ready) - outdated if service.update_status.state in ROLLING_BACK else outdated
+    counts = {"earlier": earlier, "new": len(ready) - earlier}
+    parts = (f"{_tasks(count)} of the {age} version" for age, count in counts.items() if count)
+    return f"Now serving: {' and '.join(parts)}."
+
+
+def _tasks(count: int) -> str:
+    return "1 task" if count == 1 else f"{count} tasks"
