@@ -46,11 +46,10 @@ function connect(folder) {
   };
 }
 
-async function waitFor(call, services) {
-  const request = { services };
+async function waitFor(call, services, version) {
+  const request = { services, since_version: version }; // the verdict is on this deploy, whatever came after it
   for (const end = Date.now() + WAIT_MS; Date.now() < end; ) {
-    const { progress, version } = await call("WaitServices", request);
-    request.since_version ??= version; // a rollback between two calls is a failure, too
+    const { progress } = await call("WaitServices", request);
     for (const [name, { verdict, reason }] of Object.entries(progress)) {
       console.log(name, verdict, reason);
       if (verdict !== "VERDICT_WAITING" && !SUCCEEDED.includes(verdict)) throw new Error(`${name} did not converge.`);
@@ -63,7 +62,7 @@ async function waitFor(call, services) {
 async function main(folder, name, file, ...assignments) {
   if (!file) throw new Error("usage: node deploy.js FOLDER STACK FILE [NAME=VALUE...]");
   const call = connect(folder);
-  const { changes, warnings } = await call("DeployStack", {
+  const { changes, warnings, version } = await call("DeployStack", {
     name,
     source: readFileSync(file, "utf8"),
     compose: { variables: Object.fromEntries(assignments.map((text) => text.split(/=(.*)/s))) },
@@ -72,7 +71,7 @@ async function main(folder, name, file, ...assignments) {
   for (const warning of warnings) console.error(warning);
   for (const change of changes) console.log(change.name, change.action);
   const services = changes.filter((change) => change.kind === "OBJECT_KIND_SERVICE");
-  await waitFor(call, services.map((change) => change.name));
+  await waitFor(call, services.map((change) => change.name), version);
 }
 
 main(...process.argv.slice(2)).catch((error) => {

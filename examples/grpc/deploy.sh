@@ -24,6 +24,9 @@ deployed=$(call DeployStack <<<"$request")
 jq -r '.warnings[]' <<<"$deployed" >&2
 jq -r '.changes[] | "\(.name) \(.action)"' <<<"$deployed"
 
-waited=$(jq '{services: [.changes[] | select(.kind == "OBJECT_KIND_SERVICE").name]}' <<<"$deployed" | call WaitServices)
+waited=$(jq '{
+    services: [.changes[] | select(.kind == "OBJECT_KIND_SERVICE").name],
+    since_version: .version
+}' <<<"$deployed" | call WaitServices)
 jq -r '.progress | to_entries[] | "\(.key) \(.value.verdict) \(.value.reason)"' <<<"$waited"
 jq -e 'all(.progress[].verdict; IN("VERDICT_CONVERGED", "VERDICT_STOPPED"))' <<<"$waited" >/dev/null

@@ -27,7 +27,10 @@ class Wait:
 
 
 def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
-    """Wait until all services have converged; NotConvergedError after the timeout."""
+    """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
+
+    A timeout that the user did not choose leaves out the time that new tasks have to listen.
+    """
     if wait.detach or not service_ids:
         return
     is_quiet = wait.quiet or session.format != "table"
@@ -37,6 +40,8 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
             timeout_s=wait.timeout_s or None,
             stable_s=STABLE_S,
             on_progress=shown.show,
+            since_version=session.client.written_version,
+            after_proofs=_has_default_timeout(),
         )
     for service in services:
         if service.paused:
@@ -67,12 +72,16 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
     """
     if wait.detach or not service_ids:
         return
-    context = click.get_current_context(silent=True)
-    is_default = context is not None and context.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
+    is_default = _has_default_timeout()
     with goes_on_when_interrupted():
         down = session.client.wait_stopped(service_ids, timeout_s=wait.timeout_s or None, after_grace=is_default)
     for name in down:
         warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
+
+
+def _has_default_timeout() -> bool:
+    context = click.get_current_context(silent=True)
+    return context is not None and context.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
 
 
 keep_former_names(__name__)

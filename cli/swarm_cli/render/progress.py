@@ -1,10 +1,11 @@
-"""The progress of services: live on a terminal, a line for each change when piped.
+"""The progress of services: live on a terminal, a line for each new task when piped.
 
 It goes to standard error; standard output has only the command's result.
 """
 
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, Self
 
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
     from rich.constrain import Constrain
 
 _BAR = 20
+_LONG_WAIT_S = 8.0  # without a line; an ordinary start and its monitor time take less
+_STEADY_S = 2.0  # a reason that lasts for less is only a step of a start
+_VERY_LONG_WAIT_S = 30.0  # then a reason that keeps changing is printed too
 _CTRL_C = "^C"  # what the terminal adds to the last line; in a full line it would shift what is redrawn
 
 
@@ -31,11 +35,11 @@ class Progress(Protocol):
         """Show the current progress."""
 
 
-def progress(*, quiet: bool) -> Progress:
+def progress(*, quiet: bool, clock: Callable[[], float] = time.monotonic) -> Progress:
     """The progress display for standard error."""
     if quiet:
         return _Silent()
-    return _Live() if sys.stderr.isatty() else _Lines()
+    return _Live() if sys.stderr.isatty() else _Lines(clock)
 
 
 class _Silent:
@@ -50,17 +54,45 @@ class _Silent:
 
 
 class _Lines(_Silent):
-    """Prints a service's progress when it changes."""
+    """Prints a line for each new task, and what a long wait is for."""
 
-    def __init__(self) -> None:
-        self._last: dict[str, str] = {}
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._logs: dict[str, _ServiceLog] = {}
 
     def show(self, services: Sequence[Convergence]) -> None:
-        for one in services:
-            line = f"{one}{' (done)' if one.done else ''}"
-            if self._last.get(one.service_id) != line and not one.is_settling:
-                self._last[one.service_id] = line
-                echo(line, err=True)
+        now = self._clock()
+        for service in services:
+            self._logs.setdefault(service.service_id, _ServiceLog(now)).show(service, now)
+
+
+class _ServiceLog:
+    """The lines about one service. None is printed twice, also if its tasks crash in a loop."""
+
+    def __init__(self, now: float) -> None:
+        self._printed: set[str] = set()
+        self._printed_at = now
+        self._most_running = 0
+        self._reason = ""
+        self._reason_since = now
+
+    def show(self, service: Convergence, now: float) -> None:
+        if service.waiting_for != self._reason:
+            self._reason, self._reason_since = service.waiting_for, now
+        patience_s = _LONG_WAIT_S if now - self._reason_since >= _STEADY_S else _VERY_LONG_WAIT_S
+        if service.done:
+            self._print(f"{service} (done)", now)
+        elif service.running > self._most_running and not service.is_settling:
+            self._most_running = service.running
+            self._print(f"{service.name}: {service.count}", now)
+        elif now - self._printed_at >= patience_s and not service.is_settling:
+            self._print(str(service), now)
+
+    def _print(self, line: str, now: float) -> None:
+        if line not in self._printed:
+            self._printed.add(line)
+            self._printed_at = now
+            echo(line, err=True)
 
 
 class _Live(_Silent):

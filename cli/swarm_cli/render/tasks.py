@@ -112,6 +112,8 @@ def _reported_state(task: Task, now_s: float | None) -> Cell:
         state = "Paused"
     elif status.unready:
         state, since, style = "Unready", status.readiness_changed_at, "yellow"
+    elif task.proof.awaited_ports and not is_over(task):
+        style = "yellow"
     return Cell(f"{state} {ago(since, now_s)}".strip(), style)
 
 
@@ -136,7 +138,8 @@ def short_image(image: str) -> str:
 def why(task: Task, *, whole: bool = False, most: int = _LONG) -> str:
     """Why a task does not run: the error, or the reason for waiting; at most so many characters, or the whole."""
     text = problem_of(task.status)
-    if not text and task.status.state < TaskState.TASK_STATE_RUNNING:
+    is_unproven = task.proof.HasField("overdue_at") or (task.proof.awaited_ports and not is_over(task))
+    if not text and (is_unproven or task.status.state < TaskState.TASK_STATE_RUNNING):
         text = " ".join(message_of(task.status).split())
         text = "" if text == _PREPARED else text
     # The scheduler's reasons end with commands, and half a command may do something else.

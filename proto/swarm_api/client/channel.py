@@ -26,6 +26,7 @@ from typing import Any, TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
+from swarm_api._write_versions import VersionedReply
 from swarm_api.client.access import Endpoint
 from swarm_api.client.error_detail import detail_in
 from swarm_api.client.errors import (
@@ -139,6 +140,7 @@ class ManagerConnection:
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
+        self.written_version = 0  # of the latest write to services
         self._channels: dict[int, grpc.Channel] = {}
         self._stubs: dict[int, ControlStub] = {}
         self._preferred: int | None = 0 if len(endpoints) == 1 or endpoints[0].is_local else None
@@ -172,7 +174,10 @@ class ManagerConnection:
         Raises NoManagerError after `budget_s` seconds (OutcomeUnknownError for a write that may have been applied),
         CertificateRefusedError when all managers reject our certificate, and RequestError when a manager refuses.
         """
-        return self._call(lambda index: method(self.stub(index)), request, budget_s, attempt_s, overtime_s)
+        response = self._call(lambda index: method(self.stub(index)), request, budget_s, attempt_s, overtime_s)
+        if isinstance(response, VersionedReply) and response.version:
+            self.written_version = response.version
+        return response
 
     def call_on(
         self,

@@ -148,6 +148,7 @@ class Client:
         self.connection = ManagerConnection(access.endpoints, budget_s=budget_s, stale=stale)
         self.connection.on_answer = self._renew_if_outdated
         self._is_renewing = False
+        self._reported_rollbacks: dict[str, int] = {}
         self.services = resources.Services(self.connection)
         self.rebalancing = resources.Rebalancing(self.connection)
         self.nodes = resources.Nodes(self.connection)
@@ -527,6 +528,11 @@ class Client:
             connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s, patience_s=patience_s
         )
 
+    @property
+    def written_version(self) -> int:
+        """The version of this client's latest write to services, for `wait_converged`; 0 if none is known."""
+        return self.connection.written_version
+
     def wait_converged(
         self,
         services: Service | str | Sequence[Service | str],
@@ -534,6 +540,8 @@ class Client:
         timeout_s: float | None = None,
         stable_s: float = 0.0,
         on_progress: "Callable[[list[Convergence]], None] | None" = None,
+        since_version: int = 0,
+        after_proofs: bool = False,
     ) -> "list[Convergence]":
         """Wait until the services (objects, ids or names) have converged, with tasks that ran for `stable_s` seconds.
 
@@ -541,8 +549,11 @@ class Client:
         services' progress after every change.  Raises NotConvergedError after `timeout_s` seconds (None: never),
         UpdateStoppedError when an update is paused or rolled back, and TasksFailedError.  Paused tasks are not waited
         for: their service is returned with `paused` set and `done` false.
+
+        `since_version` is the version of the write to judge; by default it is each service's latest write.  With
+        `after_proofs`, the limited time that the manager gives new tasks to listen is added to `timeout_s`.
         """
-        from swarm_api.client.waiting import follow, until_converged
+        from swarm_api.client.waiting import follow, past_reported_rollbacks, until_converged
 
         wanted = [services] if isinstance(services, (Service, str)) else services
         ids = [service.id if isinstance(service, Service) else self.services.get(service).id for service in wanted]
@@ -553,7 +564,9 @@ class Client:
 
             return ConvergenceWaiter(self.connection, self.connection, ids).wait(timeout_s, stable_s, on_progress)
         limit_s = math.inf if timeout_s is None else timeout_s
-        return until_converged(follow(self.connection, ids, limit_s, stable_s), ids, limit_s, on_progress)
+        answers = follow(self.connection, ids, limit_s, stable_s, since_version)
+        answers = past_reported_rollbacks(answers, self._reported_rollbacks, may_skip=not since_version)
+        return until_converged(answers, ids, limit_s, on_progress, after_proofs=after_proofs)
 
     def wait_stopped(
         self, service_ids: Sequence[str], *, timeout_s: float | None = None, after_grace: bool = False

@@ -56,11 +56,15 @@ class Convergence:
 
 
 def follow(
-    connection: ManagerConnection, ids: Sequence[str], timeout_s: float = math.inf, stable_s: float = 0.0
+    connection: ManagerConnection,
+    ids: Sequence[str],
+    timeout_s: float = math.inf,
+    stable_s: float = 0.0,
+    since_version: int = 0,
 ) -> Iterator[WaitServicesResponse]:
     """Yield the services' progress at once, then after each change or second, and when `timeout_s` has passed."""
     deadline = time.monotonic() + timeout_s
-    request = WaitServicesRequest(services=ids)
+    request = WaitServicesRequest(services=ids, since_version=since_version)
     request.stable_for.FromTimedelta(timedelta(seconds=stable_s))
     request.max_wait.FromSeconds(0)
     while True:
@@ -72,23 +76,42 @@ def follow(
         request.max_wait.FromTimedelta(timedelta(seconds=left_s if 0 < left_s < _MAX_WAIT_S else _MAX_WAIT_S))
 
 
+def past_reported_rollbacks(
+    answers: Iterator[WaitServicesResponse], reported: dict[str, int], *, may_skip: bool
+) -> Iterator[WaitServicesResponse]:
+    """Note the rollbacks in the answers. A caller who waits again after that error waits for the rollback to end."""
+    for number, answer in enumerate(answers):
+        undone = (key for key, found in answer.progress.items() if found.verdict == found.VERDICT_ROLLED_BACK)
+        rollbacks = {key: answer.services[key].spec_version.index for key in undone}
+        is_known = bool(rollbacks) and rollbacks.items() <= reported.items()
+        reported.update(rollbacks)
+        if not (may_skip and is_known and number == 0):
+            yield answer
+
+
 def until_converged(
     answers: Iterator[WaitServicesResponse],
     ids: Sequence[str],
     timeout_s: float,
     on_progress: Callable[[list[Convergence]], None] | None,
+    *,
+    after_proofs: bool = False,
 ) -> list[Convergence]:
     """Read answers until the services have converged; see `Client.wait_converged`."""
-    deadline = time.monotonic() + timeout_s
+    now = time.monotonic()
+    deadline = now + timeout_s
     while True:
         answer = next(answers)
+        before, now = now, time.monotonic()
+        if after_proofs and any(found.wait_is_limited for found in answer.progress.values()):
+            deadline += now - before
         with _naming_logs(answer, ids):
             services = [_convergence(answer, service_id) for service_id in ids]
             if on_progress is not None:
                 on_progress(services)
             if all(service.done or service.verdict == ServiceProgress.VERDICT_PAUSED for service in services):
                 return services
-            if time.monotonic() >= deadline:
+            if now >= deadline:
                 raise timed_out(services, timeout_s)
 
 
@@ -139,30 +162,39 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
     why = f": {progress.reason.rstrip('.')}" if progress.reason else ""
     show, force = f"'swarm-cli service ps {name}'", f"'swarm-cli service update --force {name}'"
     way_back = progress.way_back.cli
+    notes = " ".join(progress.notes)
+    next_clause = f". {notes}" if notes else ";"
     match progress.verdict:
+        case ServiceProgress.VERDICT_ROLLED_BACK if progress.superseded:
+            raise UpdateStoppedError(
+                f"The update of {name} was replaced or rolled back{why}; "
+                f"'swarm-cli service history {name}' shows by whom."
+            )
         case ServiceProgress.VERDICT_ROLLED_BACK:
             rest = f"; for the rest of the stack, {way_back}" if way_back else ""
             raise UpdateStoppedError(
-                f"The update of {name} failed and was rolled back{why}; {show} shows the failed tasks{rest}."
+                f"The update of {name} failed and was rolled back{why}{next_clause} "
+                f"{show} shows the failed tasks{rest}."
             )
         case ServiceProgress.VERDICT_UPDATE_PAUSED:
             ways = f"update it again or 'swarm-cli service resume {name}'"
             if service.update_status.state != UpdateStatus.STATE_ROLLBACK_PAUSED:  # that would return to the failure
                 ways = f"'swarm-cli service rollback {name}', {ways}"
-            raise UpdateStoppedError(f"Service {name}{why}; see {show}, then {way_back or ways}.")
+            see = "See" if notes else "see"
+            raise UpdateStoppedError(f"Service {name}{why}{next_clause} {see} {show}, then {way_back or ways}.")
         case ServiceProgress.VERDICT_FAILED if progress.without_data:
             raise TasksFailedError(f"Service {name} waits for its data{why}.")
         case ServiceProgress.VERDICT_FAILED if is_job(service.spec):
             way_on = f"then {way_back}" if way_back else f"{force} runs the job again"
             raise TasksFailedError(
-                f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}; "
+                f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}{next_clause} "
                 f"{show} shows the others, {way_on}."
             )
         case ServiceProgress.VERDICT_FAILED:
             way_on = f"then {way_back}" if way_back else f"{force} tries again"
             raise TasksFailedError(
-                f"{progress.failed} of {progress.wanted} tasks of {name} failed, and are not started again{why}; "
-                f"{show} shows them, {way_on}."
+                f"{progress.failed} of {progress.wanted} tasks of {name} failed, and are not started again{why}"
+                f"{next_clause} {show} shows them, {way_on}."
             )
 
 

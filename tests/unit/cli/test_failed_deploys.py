@@ -71,9 +71,10 @@ def test_the_old_release_outlives_more_failed_deploys_than_the_history_holds(sho
     for attempt in range(SERVICE_HISTORY_LIMIT + 2):
         shop.up(f"bad{attempt}")
     shop.crash()
-    (task,) = shop.cluster.running("shop_web")
-    secret = shop.cluster.core.snapshot.secrets[task.spec.container.secrets[0].secret_id]
-    assert (task.spec.container.image, secret.spec.data) == ("web:1", b"key of 1")
+    assert shop.serving() == ["web:1"] * 2
+    for task in shop.cluster.running("shop_web"):
+        secret = shop.cluster.core.snapshot.secrets[task.spec.container.secrets[0].secret_id]
+        assert secret.spec.data == b"key of 1"
     shop.do("stack rollback -d")
     assert shop.serving() == ["web:1"] * 2
 

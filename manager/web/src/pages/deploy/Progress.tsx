@@ -33,7 +33,7 @@ export function Progress({ stack, plan, result }: ProgressProps) {
     .filter(({ kind, action }) => kind === ObjectKind.SERVICE && action !== StackChange_Action.REMOVED)
     .map(({ id }) => id);
   const rows = ids.flatMap((id) => services.value.get(id) ?? []);
-  const reading = useVerdicts(ids);
+  const reading = useVerdicts(ids, result.version);
   const newWarnings = result.warnings.filter((warning) => !plan?.warnings.includes(warning));
   return (
     <Card title="Progress" actions={<Button href={path("stacks", stack)}>Open the stack</Button>}>
@@ -80,17 +80,17 @@ function tellingTasks(verdicts?: WaitServicesResponse): string[] {
   return [...new Set(tasks)].slice(0, LOGS_SHOWN);
 }
 
-/** Follow the verdicts. The manager holds each call until it has something new to say. */
-function useVerdicts(ids: string[]) {
+/** Follow the verdicts on the write of this version. The manager holds each call until it has something new to say. */
+function useVerdicts(ids: string[], version: bigint) {
   const since = useRef(0n);
-  return useReading<WaitServicesResponse>(ids.join(), async (signal, show) => {
+  return useReading<WaitServicesResponse>([version, ...ids].join(), async (signal, show) => {
     for (let seenDigest = "none"; !signal.aborted; ) {
       const data = await call(
         Control.method.waitServices,
-        { services: ids, seenDigest, sinceVersion: since.current },
+        { services: ids, seenDigest, sinceVersion: version || since.current },
         signal,
       );
-      since.current ||= data.version;
+      since.current ||= data.version; // a leader of 0.4 gives a write no version
       seenDigest = data.digest;
       show({ data });
     }

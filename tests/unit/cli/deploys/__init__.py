@@ -1,0 +1,1 @@
+"""What clients learn of deploys that fail, and how they go on."""
