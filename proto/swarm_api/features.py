@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "UpdateConfig.listen_timeout": "A listen timeout",
+}
 
 _FEATURES_OF_0_4 = {
     "UpdateBackupTargetRequest.check": "Checking a backup target",

@@ -5,8 +5,6 @@ from subprocess import CompletedProcess
 
 import pytest
 from swarm_api.client import PreconditionError
-from swarm_api.control_pb2 import PreviewServiceChangeRequest
-from swarm_api.features import NEW_FEATURES
 from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -30,8 +28,8 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: A request that counts as one of `NEW_FEATURES`, and a setting that was new in the previous release.
-NEW_REQUEST = PreviewServiceChangeRequest(id="kept_db", replicas=2)
+#: A change that asks for one of `NEW_FEATURES`, and a setting that was new in the previous release.
+NEW_REQUEST = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
 PREVIOUS_SETTING = ServiceSpec(max_unavailable=2)
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
@@ -46,10 +44,7 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    """This release has no new request yet, so the client takes this one for new."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(NEW_FEATURES, NEW_REQUEST.DESCRIPTOR.name, "A new request")
-        cluster.client.connection.call(lambda stub: stub.PreviewServiceChange, NEW_REQUEST)
+    cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
 
 
 @pytest.fixture(scope="module")

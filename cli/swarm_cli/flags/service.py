@@ -4,13 +4,13 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
-from swarm_api.defaults import MAX_REPLICAS, RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
+from swarm_api.defaults import LISTEN_TIMEOUT_S, MAX_REPLICAS, RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.syntax.mounts import parse_mount
 from swarm_api.syntax.placement import parse_generic, parse_platform, parse_preference
 from swarm_api.syntax.ports import parse_publish
-from swarm_api.syntax.quantities import parse_share
+from swarm_api.syntax.quantities import parse_share, parse_wait
 from swarm_api.syntax.references import parse_config, parse_network, parse_secret
 from swarm_api.types_pb2 import (
     EndpointSpec,
@@ -110,6 +110,11 @@ def shared_options(command: _Command) -> _Command:
         *_update_options("update"),
         option(
             "--update-canary", type=_CANARY, metavar="N|P%|none", help="Number or percentage of tasks to update first."
+        ),
+        option(
+            "--update-listen-timeout",
+            type=ParamType("duration", parse_wait),
+            help=f"Time for a task without a health check to listen; 0 for no wait. Default: {LISTEN_TIMEOUT_S:g}s.",
         ),
         *_update_options("rollback"),
         option("--health-cmd", metavar="COMMAND", help="Command to run to check health; '' for the image's."),

@@ -183,10 +183,11 @@ def _apply_update(config: UpdateConfig, prefix: str, flags: Flags, spec: Service
     if not spec.HasField("update" if prefix == "update" else "rollback"):
         config.parallelism = 1  # the default, 0, means all at once
     for name, value in given.items():
-        if name in ("delay", "monitor"):
+        if name in ("delay", "monitor", "listen_timeout"):
             getattr(config, name).CopyFrom(value)
         elif name == "failure_action":
             config.failure_action = from_label(UpdateConfig.FailureAction, value)
+            config.only_pauses = config.failure_action == UpdateConfig.FAILURE_ACTION_PAUSE
         elif name == "canary":
             config.canary.CopyFrom(value)
             if not value.WhichOneof("size"):

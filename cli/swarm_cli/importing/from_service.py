@@ -141,6 +141,8 @@ def _add_deploy(workload: Workload, fields: Fields) -> None:
     restart.setdefault("condition", "any")  # Swarm's default, which is not that of a compose file
     for path, key in (("UpdateConfig.", "update_config"), ("RollbackConfig.", "rollback_config")):
         if (config := fields.translate(_UPDATE, path)) and config != _DEFAULT_UPDATE:
+            if config.get("failure_action") == "pause":  # Swarm fills it in; here it would keep a failed slot down
+                del config["failure_action"]
             deploy[key] = {"parallelism": 0} | config
     ((mode, numbers),) = fields.take("Mode").items()
     if mode == "Replicated":

@@ -26,6 +26,7 @@ HOMES = {
     "x-canary": _UPDATE,
     "x-disconnect-timeout": _DEPLOY,
     "x-force-port": _PORT,
+    "x-listen-timeout": _UPDATE,
     "x-local": _PORT,
     "x-max-concurrent": _DEPLOY,
     "x-max-unavailable": _DEPLOY,

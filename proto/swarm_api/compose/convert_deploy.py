@@ -16,6 +16,7 @@ from swarm_api.syntax.quantities import (
     parse_nano_cpus,
     parse_share,
     parse_size,
+    parse_wait,
     parse_whole,
 )
 from swarm_api.syntax.schedules import fill_schedule
@@ -280,12 +281,15 @@ def _update(config: UpdateConfig, section: Section) -> None:
             getattr(config, key).CopyFrom(duration)
     action = section.parse("failure_action", _choice(UpdateConfig.FailureAction, "failure action"))
     config.failure_action = action or UpdateConfig.FAILURE_ACTION_PAUSE
+    config.only_pauses = action == UpdateConfig.FAILURE_ACTION_PAUSE
     config.order = section.parse("order", _choice(UpdateConfig.Order, "order")) or UpdateConfig.ORDER_STOP_FIRST
     ratio = section.parse("max_failure_ratio", float) or 0.0
     if not 0 <= ratio <= 1:
         raise section.error("max_failure_ratio is between 0 and 1", (*section.position, "max_failure_ratio"))
     config.max_failure_ratio = ratio
     config.allow_overlap = section.switch("x-allow-overlap")
+    if (listen_timeout := section.parse("x-listen-timeout", parse_wait)) is not None:
+        config.listen_timeout.CopyFrom(listen_timeout)
     canary = section.parse("x-canary", lambda value: parse_share(str(value)))
     if canary is not None:
         config.canary.CopyFrom(canary)

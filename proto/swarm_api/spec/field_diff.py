@@ -7,6 +7,8 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 
+from swarm_api.types_pb2 import UpdateConfig
+
 
 class Difference(NamedTuple):
     """A field with two values.  A repeated field differs as a whole."""
@@ -38,9 +40,17 @@ def differences(
     present = {field.number: field for message in (old, new) for field, _ in message.ListFields()}
     for _, field in sorted(present.items()):
         before, after = getattr(old, field.name), getattr(new, field.name)
-        if field.name in without or before == after:
+        if field.name in without or (before == after and not _is_turned_off(old, new, field)):
             continue
-        if isinstance(before, Message) and not isinstance(before, whole):
+        if isinstance(old, UpdateConfig) and isinstance(new, UpdateConfig) and field.name == "only_pauses":
+            if old.failure_action == new.failure_action:  # people set it by naming that action
+                yield Difference(f"{prefix}failure_action", field, before, after)
+        elif isinstance(before, Message) and not isinstance(before, whole):
             yield from differences(before, after, whole=whole, prefix=f"{prefix}{field.name}.")
         else:
             yield Difference(prefix + field.name, field, before, after)
+
+
+def _is_turned_off(old: Message, new: Message, field: FieldDescriptor) -> bool:
+    """Say whether only one of them has a listen timeout. That of 0 equals an unset one, which means the default."""
+    return field.name == "listen_timeout" and old.HasField(field.name) != new.HasField(field.name)

@@ -196,7 +196,9 @@ def _session_affinity(endpoint: EndpointSpec) -> Iterator[str]:
 
 
 def _update(field: str, config: UpdateConfig) -> Iterator[str]:
-    yield from duration_problems(field, delay=config.delay, monitor=config.monitor)
+    yield from duration_problems(
+        field, delay=config.delay, monitor=config.monitor, listen_timeout=config.listen_timeout
+    )
     if not 0 <= config.max_failure_ratio <= 1:
         yield f"{field}.max_failure_ratio is {config.max_failure_ratio:g}; it is a share, from 0 to 1."
     if config.parallelism > MAX_REPLICAS:
@@ -211,6 +213,8 @@ def _update(field: str, config: UpdateConfig) -> Iterator[str]:
         yield from share_problems(f"{field}.canary", config.canary)
     if field == "rollback" and config.HasField("canary"):
         yield "rollback.canary is not supported: a rollback applies to all tasks; remove it."
+    if field == "rollback" and config.HasField("listen_timeout"):
+        yield "rollback.listen_timeout is not supported: update.listen_timeout also holds for rollbacks; set that."
     if field == "rollback" and config.failure_action == UpdateConfig.FAILURE_ACTION_ROLLBACK:
         yield "rollback.failure_action cannot be rollback; use pause or continue."
 

@@ -66,6 +66,7 @@ NAMES = {
             ("canary", "canary", "x-canary"),
             ("delay", "delay", "delay"),
             ("failure_action", "failure-action", "failure_action"),
+            ("listen_timeout", "listen-timeout", "x-listen-timeout"),
             ("max_failure_ratio", "max-failure-ratio", "max_failure_ratio"),
             ("monitor", "monitor", "monitor"),
             ("order", "order", "order"),

@@ -62,6 +62,15 @@ def parse_duration(text: str | float) -> Duration:
     return Duration(seconds=length_ns // 10**9, nanos=length_ns % 10**9)
 
 
+def parse_wait(text: str | float) -> Duration:
+    """Parse how long to wait for something. It needs a unit, except for 0, which `off` and `false` also mean."""
+    written = str(text).strip().lower()
+    wait = Duration() if written in ("off", "false") else parse_duration(written)
+    if wait.ToNanoseconds() and written[-1].isdigit():
+        raise ValueError(f"{written!r} has no unit: write something like 10m or 90s.")
+    return wait
+
+
 def parse_age(text: str) -> Duration:
     """Parse how long something is kept. It needs a unit: a number of days, taken for seconds, would keep nothing."""
     age = parse_duration(text)

@@ -41,6 +41,11 @@ def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
         before, after = field_data(found.field, found.before), field_data(found.field, found.after)
         if found.path in _COMMANDS:
             yield FieldChange(found.path, shlex.join(before), shlex.join(after))
+        elif found.field.name == "only_pauses":
+            yield FieldChange(found.path, "pause" if before else None, "pause" if after else None)
+        elif found.path == "update.listen_timeout":
+            had, has = (spec.update.HasField("listen_timeout") for spec in (old, new))
+            yield FieldChange(found.path, before if had else None, after if has else None)
         elif found.path == "routes":
             changed = (_missing(found.before, found.after), _missing(found.after, found.before))
             shown = changed if any(changed) else (found.before, found.after)

@@ -24,6 +24,7 @@ KEYS = {
     "x-canary": (UPDATE, "1"),
     "x-disconnect-timeout": ("deploy: {x-on-disconnect: stop, %s}", "30s"),
     "x-force-port": (PORT, "true"),
+    "x-listen-timeout": (UPDATE, "5m"),
     "x-local": (PORT, "only"),
     "x-max-concurrent": (JOB, "1"),
     "x-max-unavailable": ("deploy: {%s}", "1"),

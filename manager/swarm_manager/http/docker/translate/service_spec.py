@@ -144,14 +144,23 @@ SERVICE_SPEC: Table = {
 
 def read_service_spec(body: Fields, before: ServiceSpec | None = None) -> ServiceSpec:
     """Return the spec of a request. What Docker cannot express stays as it was `before`."""
-    spec = deepcopy(before or ServiceSpec())
+    old = before or ServiceSpec()
+    spec = deepcopy(old)
     read(SERVICE_SPEC, body, spec)
     if spec.task.networks or (before and body.child("TaskTemplate").has("Networks")):
         body.ignore("Networks")
     else:  # their place before API 1.25
         spec.task.networks.extend(before.task.networks if before else ())
         _NETWORKS.read(body, "Networks", spec.task)
-    for name, config in (("UpdateConfig", spec.update), ("RollbackConfig", spec.rollback)):
+    configs = ("UpdateConfig", spec.update, old.update), ("RollbackConfig", spec.rollback, old.rollback)
+    for name, config, old_config in configs:
+        is_named = bool(body.child(name).text("FailureAction"))
+        # Clients send back the "pause" that they were shown for the default.
+        was_default = before is not None and not (old_config.failure_action or old_config.only_pauses)
+        only_pauses = is_named and config.failure_action == config.FAILURE_ACTION_PAUSE and not was_default
+        if only_pauses != config.only_pauses:  # any assignment would create the section
+            config.only_pauses = only_pauses
+            config.parallelism = config.parallelism if body.has(name) else 1
         if config.ByteSize() and not body.has(name):  # only our own fields are left, and 0 would mean all at once
             config.parallelism = 1
     if before is not None:
