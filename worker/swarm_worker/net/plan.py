@@ -44,6 +44,7 @@ class EndpointView(NamedTuple):
     serving: bool
     hostname: str = ""
     unready: bool = False  # it does not serve, but has its names
+    unproven: bool = False  # it does not serve, but its own service counts it as a member
 
 
 @dataclass(frozen=True, order=True)
@@ -456,6 +457,7 @@ def _endpoint(item: EndpointAssignment, underlay: Family) -> EndpointView:
         item.serving,
         item.hostname,
         item.unready,
+        item.unproven,
     )
 
 

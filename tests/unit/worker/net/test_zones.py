@@ -279,3 +279,15 @@ def test_only_their_own_stack_finds_unready_tasks(name: str, own_stack: object, 
     )
     zones = Zones.from_json(json.loads(made.encode(1)))
     assert (ask(zones, name, SHOP), ask(zones, name, BLOG)) == (own_stack, other_stack)
+
+
+@pytest.mark.parametrize("name", ["db", "tasks.db", "tasks.shop_db"])
+def test_only_its_own_service_counts_an_unproven_task_as_a_member(name: str) -> None:
+    old, new, web = "10.128.1.12", "10.128.1.13", "10.128.1.14"
+    unproven = endpoint("red", "shop_db", 2, new, serving=False)
+    unproven.endpoint.unready = unproven.endpoint.unproven = True
+    services = service("red", "shop_db", "", stack="shop"), service("red", "shop_web", stack="shop")
+    serving = endpoint("red", "shop_db", 1, old), endpoint("red", "shop_web", 1, web)
+    zones = Zones.from_json(json.loads(zones_of(plan(network("red", 1), *services, *serving, unproven)).encode(1)))
+    assert ask(zones, name, old) == ask(zones, name, new) == [old, new]
+    assert ask(zones, name, web) == [old]

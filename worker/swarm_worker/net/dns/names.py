@@ -76,6 +76,7 @@ def _service(network: NetworkView, service: ServiceView, unready: Sequence[Endpo
         tasks=_slots(endpoints),
         hosts=_hosts(name, endpoints),
         unready_tasks=_slots(unready),
+        unproven_tasks=_slots([endpoint for endpoint in unready if endpoint.unproven]),
         unready_hosts=_hosts(name, unready),
         ports={f"_{port_name.lower()}._{protocol}": port for port_name, protocol, port in service.ports},
     )

@@ -9,7 +9,7 @@
     web.shop        the service `web` of the stack `shop`, from every stack; also `tasks.web.shop`, `3.web.shop`
 
 Members of a cluster must find each other to become healthy.  So within a stack, a slot or host name that no serving
-task has means the unready ones.
+task has means the unready ones.  And for its own tasks, a service also has those that only have yet to listen.
 
 Several services may have the same name or alias.  `Scope` says which one counts, so that no service can take a name
 away from a stack that has it, or from the service whose full name it is.
@@ -46,11 +46,15 @@ class Service:
     ports: Mapping[str, int] = field(default_factory=dict)  # `_http._tcp` -> port of the containers
     unready_tasks: Mapping[str, str] = field(default_factory=dict)  # like `tasks`
     unready_hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)  # like `hosts`
+    unproven_tasks: Mapping[str, str] = field(default_factory=dict)  # some of `unready_tasks`
 
-    @property
-    def addresses(self) -> Sequence[str]:
-        """Where its clients connect to."""
-        return [self.virtual_ip] if self.virtual_ip else list(self.tasks)
+    def tasks_for(self, asker: str) -> Mapping[str, str]:
+        """Return the members that a task of the service with this full name finds."""
+        return {**self.tasks, **self.unproven_tasks} if asker == self.name else self.tasks
+
+    def addresses_for(self, asker: str) -> Sequence[str]:
+        """Return where such a task connects to."""
+        return [self.virtual_ip] if self.virtual_ip else list(self.tasks_for(asker))
 
     def unready_for(self, stack: str) -> Mapping[str, str]:
         """Return the unready tasks that a client of this stack finds."""
@@ -91,16 +95,19 @@ class ServiceNames:
         named = self._in_stack.get((self.stack_of(full_name), name), ())
         return any(one.name == full_name for one in named) and not any(one.tasks for one in named)
 
-    def find(self, name: str, stack: str, scope: Scope) -> Sequence[str] | None:
-        """The addresses of a name for a client of this stack, in a stable order; None: this scope has no such name."""
+    def find(self, name: str, stack: str, scope: Scope, asker: str) -> Sequence[str] | None:
+        """The addresses of a name for a client of this stack, in a stable order; None: this scope has no such name.
+
+        `asker` is the full name of the client's service.
+        """
         if scope is Scope.PLAIN_CONTAINERS:
             return None if name in self._stacks_with else self._plain_containers.get(name)
         if services := self._services(name, stack, scope):
-            return _merged([service.addresses for service in services])
+            return _merged([service.addresses_for(asker) for service in services])
         first, _, after_first = name.partition(".")
         before_last, _, last = name.rpartition(".")
         if first == _TASKS and (services := self._services(after_first, stack, scope)):
-            return _merged([list(service.tasks) for service in services])
+            return _merged([list(service.tasks_for(asker)) for service in services])
         if services := self._services(name.removeprefix(ALL_TASKS_PREFIX), stack, scope):
             return _merged([[*service.tasks, *service.unready_for(stack)] for service in services])
         for key, service_name in ((first, after_first), (last, before_last)):
@@ -109,14 +116,14 @@ class ServiceNames:
                 return _merged([found for found in tasks if found])
         return self._hosts.get((stack, name)) if scope is Scope.OWN_STACK else None
 
-    def find_port(self, port: str, name: str, stack: str, scope: Scope) -> Sequence[tuple[str, int]] | None:
+    def find_port(self, port: str, name: str, stack: str, scope: Scope, asker: str) -> Sequence[tuple[str, int]] | None:
         """The (name, port) pairs to connect to for a port such as `_http._tcp`: as `find` has the addresses."""
         services = self._services(name.removeprefix(f"{_TASKS}."), stack, scope)
         found: list[tuple[str, int]] = []
         for service in services:
             if port not in service.ports:
                 continue
-            tasks = [f"{service.name}.{task}" for task in dict.fromkeys(service.tasks.values())]
+            tasks = [f"{service.name}.{task}" for task in dict.fromkeys(service.tasks_for(asker).values())]
             has_one_address = service.virtual_ip and not name.startswith(f"{_TASKS}.")
             found += [(target, service.ports[port]) for target in ([service.name] if has_one_address else tasks)]
         return found if services else None

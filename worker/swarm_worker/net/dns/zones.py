@@ -131,7 +131,10 @@ class Zones:
         if not ipv6 and self._names[asked].means_itself(service, name):
             return Lookup(Verdict.ANSWER, [address], is_certain=True)
         stack = self._names[asked].stack_of(service)
-        found = self._owner(networks, name) if is_reverse else self._addresses(networks, stack, name, scopes, ipv6=ipv6)
+        if is_reverse:
+            found = self._owner(networks, name)
+        else:
+            found = self._addresses(networks, stack, name, scopes, asker=service, ipv6=ipv6)
         if found is None:
             found = self._not_found(networks, client, name)
         return replace(found, is_certain=True) if client or is_node else found
@@ -151,17 +154,17 @@ class Zones:
         return Client([network]) if part and is_in(address, [IPv4Network(part)]) else None
 
     def _addresses(
-        self, networks: Sequence[str], stack: str, name: str, scopes: Iterable[Scope], *, ipv6: bool
+        self, networks: Sequence[str], stack: str, name: str, scopes: Iterable[Scope], *, asker: str, ipv6: bool
     ) -> Lookup | None:
         port, service = _port_in(name)
         if ipv6:
             networks = sorted(networks, key=lambda network: network not in self._dual_stacks)
         for scope in scopes:
             for network in networks:
-                ports = self._names[network].find_port(port, service, stack, scope) if port else None
+                ports = self._names[network].find_port(port, service, stack, scope, asker) if port else None
                 if ports is not None:
                     return Lookup(Verdict.PORTS, ports=ports, is_certain=scope is Scope.OWN_STACK)
-                addresses = self._names[network].find(name, stack, scope)
+                addresses = self._names[network].find(name, stack, scope, asker)
                 if addresses is not None:
                     if ipv6:
                         subnets = self._dual_stacks.get(network)
