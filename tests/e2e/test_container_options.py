@@ -158,7 +158,11 @@ def test_every_option_of_a_compose_file_reaches_the_engine(swarm: Swarm, tmp_pat
         "HostConfig.CapAdd": {"IPC_LOCK", "SYS_NICE"},
         "HostConfig.CapDrop": {"MKNOD", "AUDIT_WRITE"},
         "HostConfig.Privileged": False,
-        "HostConfig.Sysctls": {"net.core.somaxconn": "512", "net.ipv4.ip_unprivileged_port_start": "0"},
+        "HostConfig.Sysctls": {
+            "net.core.somaxconn": "512",
+            "net.ipv4.ip_unprivileged_port_start": "0",
+            "net.ipv4.ip_nonlocal_bind": "1",
+        },
         "HostConfig.SecurityOpt": {"no-new-privileges=true"},
         "HostConfig.ShmSize": 32 * 2**20,
         "HostConfig.IpcMode": "private",

@@ -9,7 +9,7 @@ from swarm_api.spec.routing_config import HTTP_PORT
 
 #: A task may open its exposed port shortly before port 80, as PHP-FPM does next to nginx.
 _CONFIRM_AFTER_S = 5.0
-_ALL_ADDRESSES = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
+ALL_ADDRESSES = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
 
 
 class Listener(NamedTuple):
@@ -52,7 +52,7 @@ def redirections(listeners: Collection[Listener], ingress: str, others: Sequence
         hosts_by_port[port].add(host)
     found = {}
     for port, hosts in hosts_by_port.items():
-        if hosts & _ALL_ADDRESSES:
+        if hosts & ALL_ADDRESSES:
             continue
         bound = [address for address in others if address in hosts]
         if bound and ingress not in hosts:

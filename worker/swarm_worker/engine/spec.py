@@ -18,6 +18,7 @@ from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
 
+from swarm_worker.core.borrowed_addresses import borrowing_sysctls
 from swarm_worker.net.plan import PROTOCOLS
 from swarm_worker.tasks.runtime import CreateOrder
 
@@ -138,6 +139,7 @@ def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> 
         "OomKillDisable": spec.oom_kill_disable,
     }
     config |= _without_empty(Tmpfs={one.target: _tmpfs_options(one) for one in spec.mounts if one.tmpfs_options})
+    config |= _without_empty(Sysctls={**borrowing_sysctls(task), **spec.sysctls})
     return config | _isolation(spec) | _name_resolution(order) | _resources(task.spec) | _devices(spec)
 
 
@@ -170,7 +172,6 @@ def _isolation(spec: ContainerSpec) -> Json:
         CapDrop=list(spec.cap_drop),
         GroupAdd=list(spec.groups),
         SecurityOpt=[option for option in spec.security_opt if split_option(option)[1] not in _ENGINES_OWN],
-        Sysctls=dict(spec.sysctls),
         StorageOpt=dict(spec.storage_opt),
         Annotations=dict(spec.annotations),
         PidMode=spec.pid_mode,

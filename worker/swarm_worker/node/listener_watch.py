@@ -14,16 +14,19 @@ from typing import TypeVar
 
 import structlog
 from swarm_api.defaults import LISTEN_TIMEOUT_S
+from swarm_api.dispatcher_pb2 import NetworkAssignment
 from swarm_api.objects_pb2 import ImagePort
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
+from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
 from swarm_worker.core.events import Container, PortsFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
 from swarm_worker.core.port_history import PLAIN_RUNTIMES, PortHistory, reports_sockets, sockets_decide
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.errors import CommandError
+from swarm_worker.net.firewall.task_borrowings import write_borrowings
 from swarm_worker.net.firewall.task_redirections import write_redirections
-from swarm_worker.node.socket_reader import SocketReader, namespace_listeners
+from swarm_worker.node.socket_reader import Reading, SocketReader, namespace_listeners
 from swarm_worker.procfs import age_s, is_in_container
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
@@ -65,6 +68,7 @@ class _Watched:
     unreadable_since_s: float | None = None
     listeners: list[Listener] | None = None
     redirections: dict[Listener, str] = field(default_factory=dict)
+    borrowings: set[Borrowing] = field(default_factory=set)
 
 
 class ListenerWatch:
@@ -97,7 +101,9 @@ class ListenerWatch:
             if container is None or not _runs_on(record):
                 continue
             key = record.task.id, container.pid
-            watched = self._watched[key] = before.get(key) or _Watched(SocketReader(container.id))
+            if key not in before:
+                before[key] = _Watched(SocketReader(container.id, may_borrow=bool(borrowing_sysctls(record.task))))
+            watched = self._watched[key] = before[key]
             now_s = time.monotonic()
             if watched.state != record.state:
                 watched.state = record.state
@@ -117,6 +123,10 @@ class ListenerWatch:
                 return joined.address
         return ""
 
+    def _networks(self, record: TaskRecord) -> dict[str, NetworkAssignment]:
+        items = (self._agent.assignments.items.get(f"network/{joined.network_id}") for joined in record.task.networks)
+        return {item.network.network_id: item.network for item in items if item is not None}
+
     def _shares_network(self, record: TaskRecord) -> bool:
         task = record.task
         has_sidecar = any(other.task.shares_network_of == task.id for other in self._agent.records)
@@ -133,10 +143,13 @@ class ListenerWatch:
                 self._report(record, watched, record.image_port, decide=False)
             return
         watched.unreadable_since_s = None
+        await self._lend(record, container, watched, reading)
+        unreachable = reading.foreign_hosts - {borrowing.borrowed for borrowing in watched.borrowings}
+        own = [listener for listener in reading.own_listeners if listener.host not in unreachable]
         if watched.listeners is None:  # after a restart of the daemon, these ports are not new
             with suppress(OSError):
-                watched.history.note(reading.own_listeners, (), now_s - age_s(container.pid))
-        watched.history.note(reading.own_listeners, reading.reached_ports, now_s)
+                watched.history.note(own, (), now_s - age_s(container.pid))
+        watched.history.note(own, reading.reached_ports, now_s)
         if reading.listeners != watched.listeners:
             watched.listeners = reading.listeners
             watched.changed_s = now_s
@@ -153,6 +166,18 @@ class ListenerWatch:
         if _runs_on(record) and (port, sockets) != (record.image_port, record.sockets):
             watched.news_s = time.monotonic()
             self._agent.post(PortsFound(record.task.id, port, sockets))
+
+    async def _lend(self, record: TaskRecord, container: Container, watched: _Watched, reading: Reading) -> None:
+        bound = {"tcp": reading.listeners, "udp": reading.udp_listeners}
+        wanted = borrowings(record.task, self._networks(record), bound, reading.foreign_hosts)
+        if wanted == watched.borrowings:
+            return
+        try:
+            await in_network_of(container.pid, partial(write_borrowings, wanted))
+        except (CommandError, OSError, UnavailableError) as error:
+            log.warning("a task cannot listen on its service's name", task_id=record.task.id, error=str(error))
+        else:
+            watched.borrowings = wanted
 
     async def _redirect(
         self, record: TaskRecord, container: Container, watched: _Watched, listeners: list[Listener]

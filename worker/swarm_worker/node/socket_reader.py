@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from swarm_api.addresses import split_address
 
-from swarm_worker.core.listeners import Listener, is_loopback
+from swarm_worker.core.listeners import ALL_ADDRESSES, Listener, is_loopback
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.kernel import conntrack, sockets
-from swarm_worker.net.kernel.host import TcpOpens, tcp_listeners, tcp_opens
+from swarm_worker.net.kernel.host import TcpOpens, tcp_listeners, tcp_opens, udp_listeners
 from swarm_worker.procfs import socket_inodes
 
 _MAX_LISTENERS = 100
@@ -30,6 +30,8 @@ class Reading(NamedTuple):
     listeners: list[Listener]  # of its network namespace
     own_listeners: list[Listener]
     reached_ports: frozenset[int]
+    udp_listeners: list[Listener]  # only if it may borrow addresses
+    foreign_hosts: set[str]  # likewise: sockets are bound to them, but no interface has them
 
 
 def namespace_listeners() -> list[Listener]:
@@ -40,9 +42,10 @@ def namespace_listeners() -> list[Listener]:
 class SocketReader:
     """Looks at one container again and again, from a thread in its network namespace."""
 
-    def __init__(self, container_id: str) -> None:
+    def __init__(self, container_id: str, *, may_borrow: bool) -> None:
         self.is_shared = False  # other programs use the namespace, or did
         self._container_id = container_id
+        self._may_borrow = may_borrow
         self._is_own: dict[int, bool] = {}  # by inode
         self._are_owners_sure = False
         self._reached: set[int] = set()
@@ -55,12 +58,14 @@ class SocketReader:
         listeners = namespace_listeners()
         own = self._own_listeners() if self.is_shared else listeners
         ports = {port for host, port in own if not is_loopback(host)}
+        udp = _listeners(udp_listeners(_MAX_LISTENERS)) if self._may_borrow else []
+        foreign_hosts = _foreign_hosts(listeners + udp) if self._may_borrow else set()
         self._reached &= ports
         if ports == self._reached:
             self._opens = opens
         elif opens.accepted != self._opens.accepted and time.monotonic() >= self._search_due_s:
-            self._search(ports, opens)
-        return Reading(listeners, own, frozenset(self._reached))
+            self._search(ports, opens, foreign_hosts)
+        return Reading(listeners, own, frozenset(self._reached), udp, foreign_hosts)
 
     def _own_listeners(self) -> list[Listener]:
         found = sockets.listening_by_inode()
@@ -71,7 +76,7 @@ class SocketReader:
             self._is_own = is_own
         return _listeners(address for inode, address in found.items() if self._is_own[inode])
 
-    def _search(self, ports: set[int], opens: TcpOpens) -> None:
+    def _search(self, ports: set[int], opens: TcpOpens, foreign_hosts: set[str]) -> None:
         has_other_clients = opens.accepted - self._opens.accepted > opens.begun - self._opens.begun
         self._opens = opens
         if has_other_clients and len(ports) == 1 and not self.is_shared:
@@ -79,13 +84,19 @@ class SocketReader:
             return
         began_s = time.thread_time()
         own_addresses = sockets.own_addresses()
+        servers = own_addresses | foreign_hosts
         for table in (sockets.connections, conntrack.connections):
             if unreached := ports - self._reached:
                 with suppress(OSError, KernelError):  # the kernel lacks that module
                     for client, server, port in table(unreached, _MAX_ENTRIES):
-                        if _unmapped(server) in own_addresses and _is_other(_unmapped(client), own_addresses):
+                        if _unmapped(server) in servers and _is_other(_unmapped(client), own_addresses):
                             self._reached.add(port)
         self._search_due_s = time.monotonic() + (time.thread_time() - began_s) * _PAUSE_PER_SEARCH_S
+
+
+def _foreign_hosts(listeners: Iterable[Listener]) -> set[str]:
+    hosts = {host for host, _ in listeners if host not in ALL_ADDRESSES and not is_loopback(host)}
+    return hosts - sockets.own_addresses() if hosts else set()
 
 
 def _is_other(host: str, own_addresses: set[str]) -> bool:

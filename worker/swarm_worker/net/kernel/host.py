@@ -67,6 +67,12 @@ def tcp_listeners(proc_net: Path = PROC_NET) -> list[str]:
     return sorted({join_address(*one) for one in _listeners(proc_net, "tcp")})
 
 
+def udp_listeners(limit: int) -> list[tuple[str, int]]:
+    """Return the addresses and ports of the first unconnected UDP sockets."""
+    tables = (_listeners_in(PROC_NET / name, None) for name in ("udp", "udp6"))
+    return [found for table in tables for found in itertools.islice(table, limit)]
+
+
 class TcpOpens(NamedTuple):
     """How many TCP connections a network namespace has had. One to itself counts as both."""
 

@@ -1,0 +1,148 @@
+"""What a node reports of the sockets of real containers, and programs that listen on their service's name."""
+
+import asyncio
+import os
+import socket
+
+import pytest
+from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment, SessionMessage
+from swarm_api.ids import new_id
+from swarm_api.objects_pb2 import Sockets, Task
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_worker.engine.api import DockerApi
+from swarm_worker.engine.containers import DockerRuntime
+from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
+from swarm_worker.node.listener_watch import ListenerWatch
+from swarm_worker.rpc.namespaces import in_network_of
+from swarm_worker.tasks.agent import Agent
+from swarm_worker.tasks.assignments_file import AssignmentsFile
+
+from testbed.cluster import Testbed
+from testbed.images import catalogue
+from tests.unit.worker.fakes import FakeNetwork, FilesOnDisk
+from tests.unit.worker.waiting import until
+
+IMAGE = "busybox:local"
+NETWORK = NetworkAssignment(network_id=new_id(), subnet="10.99.0.0/24", gateway="10.99.0.1", ipv6_subnet="fd99::/64")
+
+
+@pytest.fixture(scope="module")
+def api():
+    with Testbed(f"ws{os.getpid()}") as bed:
+        (host,) = bed.up(1)
+        catalogue.load([host], [IMAGE])
+        made = DockerApi(f"unix://{host.engine.socket}")
+        pools = Pool(NETWORK.subnet, NETWORK.gateway, NETWORK.subnet), Pool("fd99::/64", "fd99::1", "fd99::/64")
+        DockerNetworks(made).ensure(EngineNetwork(NETWORK.network_id, "front", BRIDGE, {}, *pools))
+        yield made
+
+
+class Bridge(FakeNetwork):
+    def mac_of(self, address):
+        return f"02:00:00:00:00:{address[-2:]}"
+
+
+class Node:
+    def __init__(self, api, folder):
+        node_id = new_id()
+        runtime = DockerRuntime(api, DockerNetworks(api), node_id)
+        files = AssignmentsFile(folder), FilesOnDisk(folder)
+        self.agent = Agent(runtime, Bridge(), *files, node_id=node_id, cluster_id="cl")
+        self._items = [Assignment(key=f"network/{NETWORK.network_id}", network=NETWORK)]
+
+    async def start(self, number=0, script="true", **fields):
+        task = Task(id=new_id(), slot=1, desired_state=TASK_STATE_RUNNING, **fields)
+        task.service_annotations.name = "web"
+        task.spec.container.image = IMAGE
+        task.spec.container.stop_signal = "SIGKILL"
+        task.spec.container.command.extend(["sh", "-c", f"{script}; sleep 600"])
+        if number:
+            task.networks.add(
+                network_id=NETWORK.network_id, address=f"10.99.0.{number}", ipv6_address=f"fd99::{number}"
+            )
+        self._items.append(Assignment(key=f"task/{task.id}", task=task))
+        self.agent.apply(SessionMessage(term=1, full=True, set=self._items))
+        record = self.agent.record(task.id)
+        await until(lambda: record.state >= TASK_STATE_RUNNING, 60)
+        assert record.status().container.sockets.decide, record.status()
+        return record
+
+
+@pytest.fixture
+async def node(api, tmp_path):
+    made = Node(api, tmp_path)
+    running = [asyncio.create_task(part.run()) for part in (made.agent, ListenerWatch(made.agent))]
+    await made.agent.described.wait()
+    yield made
+    assert await made.agent.drain(60)
+    for part in running:
+        assert part.cancel(), part.exception()
+    await asyncio.gather(*running, return_exceptions=True)
+
+
+async def reports(record, **ports):
+    await until(lambda: record.status().container.sockets == Sockets(decide=True, **ports), 30)
+
+
+async def bind(record, host, port, kind=socket.SOCK_STREAM):
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    bound = await in_network_of(record.container.pid, lambda: socket.socket(family, kind))
+    bound.settimeout(10)
+    bound.bind((host, port))
+    if kind == socket.SOCK_STREAM:
+        bound.listen()
+    return bound
+
+
+async def visit(client, host, server):
+    """Connect to the server's port. The client closes first, which leaves no socket on the server's side."""
+    address = host, server.getsockname()[1]
+    await in_network_of(client.container.pid, lambda: socket.create_connection(address, 10).close())
+    server.accept()[0].close()
+
+
+async def test_one_short_connection_of_another_task_makes_a_port_reached(node):
+    web, other = await node.start(11), await node.start(12)
+    with (
+        await bind(web, "::", 80) as site,
+        await bind(web, "", 81) as admin,
+        await bind(web, "127.0.0.1", 82),
+        await bind(web, "10.98.0.1", 83),
+        await bind(other, "", 81) as upstream,
+    ):
+        await visit(web, "127.0.0.1", admin)
+        await visit(web, "10.99.0.11", admin)
+        await visit(web, "10.99.0.12", upstream)
+        await visit(other, "10.99.0.11", site)
+        await reports(web, ports=[80, 81], reached_ports=[80], loopback_ports=[82])
+        await reports(other, ports=[81], reached_ports=[81])
+
+
+async def test_tasks_in_one_namespace_report_only_their_own_ports(node):
+    partner = await node.start(13, "httpd -p 80")
+    sidecar = await node.start(script="httpd -p 81", shares_network_of=partner.task.id)
+    await reports(sidecar, ports=[81])
+    on_host = [await node.start(0, f"httpd -p {port}", spec={"networks": [{"target": "host"}]}) for port in (82, 83)]
+    await reports(on_host[1], ports=[83])
+    await reports(partner, ports=[80])
+
+
+@pytest.mark.parametrize(("own", "borrowed"), [("10.99.0.21", "10.99.0.22"), ("fd99::21", "fd99::22")])
+async def test_a_task_listens_on_an_address_of_its_service_and_can_still_call_it(node, own, borrowed):
+    web, owner, client = [await node.start(number) for number in (21, 22, 23)]
+    with (
+        await bind(web, borrowed, 53, socket.SOCK_DGRAM) as datagrams,
+        await bind(web, borrowed, 80) as site,
+        await bind(owner, borrowed, 80) as owners_site,
+        await bind(client, "::" if ":" in own else "", 0, socket.SOCK_DGRAM) as sender,
+    ):
+        await reports(web, ports=[80])
+        for visitor in (client, owner, web):
+            await visit(visitor, own, site)
+            await visit(visitor, borrowed, owners_site)
+        await reports(web, ports=[80], reached_ports=[80])
+        sender.connect((own, 53))
+        sender.send(b"echo")
+        datagrams.sendto(*datagrams.recvfrom(10))
+        assert sender.recv(10) == b"echo"
