@@ -15,7 +15,7 @@ from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import copy_of, data_references
+from swarm_manager.core.state.objects import copy_of, data_references, specs_of_kept_routes
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -64,9 +64,13 @@ def with_names(view: View, spec: ServiceSpec) -> ServiceSpec:
 
 def _mentioned_by(service: Service) -> Iterator[str]:
     """Yield the ids of what the service uses, and the names of its routes' secrets."""
-    yield from secret_names(service.spec.routes)
+    yield from _route_secret_names(service)
     for spec in specs_in_use(service):
         yield from references(spec.task)
+
+
+def _route_secret_names(service: Service) -> set[str]:
+    return secret_names(route for spec in (service.spec, *specs_of_kept_routes(service)) for route in spec.routes)
 
 
 _users = Lookup(SERVICE, _mentioned_by)
@@ -92,7 +96,7 @@ def _needed_by(view: View, service: Service) -> Iterator[str]:
 
 def route_secrets(view: View, service: Service) -> list[str]:
     """Return the ids of the secrets of a service's routes. Routes name them, so they have the latest versions."""
-    return [secret.id for name in secret_names(service.spec.routes) if (secret := view.named(SECRET, name))]
+    return [secret.id for name in _route_secret_names(service) if (secret := view.named(SECRET, name))]
 
 
 def references(task: TaskSpec) -> Iterator[str]:

@@ -12,6 +12,7 @@ from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
+from swarm_manager.core.orchestrate.retiring import has_removals_due
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.telling_task import telling_task
 from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_write
@@ -67,6 +68,8 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             version = min(since, service.spec_version.index - 1) if means_undone_write else since
             judge_write(view, service, version, found)
             _add_advice(view, service, found, now_ns)
+            if found.verdict == found.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, stable_ns):
+                found.verdict, found.reason = found.VERDICT_WAITING, "what it replaces is about to be removed"
             if found.log_task_id and not is_visible(view.tasks[found.log_task_id]):
                 found.log_task_id = ""
             response.services[reference].CopyFrom(service)

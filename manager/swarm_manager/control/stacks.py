@@ -178,6 +178,9 @@ class Deployment:
         """Decide all of it; raises ManagerError when any part is not possible."""
         request = self._request
         require_known_volumes(self._before, request.external_volumes)
+        if request.services:
+            self._changes.deployed_stack = request.name
+            self._prune_again()
         replaced = self._release_subnets()
         for network in request.networks:
             self._deploy_network(self._labelled(network))
@@ -371,6 +374,9 @@ class Deployment:
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
         changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores)))
+        if existing.retiring.pruned:  # it was reported as removed, and comes back with the tasks that it still has
+            changed = copy_of(changed)
+            changed.retiring.pruned = False
         if changed is existing:
             if (accepted := accepting_rollback(self._before, existing)) is not existing:
                 self._changes.update(accepted)
@@ -380,6 +386,8 @@ class Deployment:
         self._changes.update(changed)
         self._txn.put(SERVICE.number, changed)
         action = StackChange.ACTION_RECREATED if changed.spec == existing.spec else StackChange.ACTION_UPDATED
+        if existing.retiring.pruned:
+            action = StackChange.ACTION_CREATED
         self._note(changed, action, changed_fields(existing.spec, changed.spec))
 
     def _with_spec(self, service: Service, spec: ServiceSpec) -> Service:
@@ -409,6 +417,17 @@ class Deployment:
             changed.rollout.CopyFrom(rollout)
             if service.id not in written:
                 self._changes.update(changed)
+
+    def _prune_again(self) -> None:
+        """Take the services as removed that an unfinished deploy has pruned, unless this one brings them back."""
+        modes = {spec.annotations.name: mode_of(spec) for spec in self._request.services}
+        for service in members_of(self._txn, SERVICE, self._request.name):
+            if service.retiring.pruned and modes.get(name_of(service)) != mode_of(service.spec):
+                removed = leaving(service)
+                self._changes.follow(removed)
+                self._txn.put(SERVICE.number, removed)
+                if sees(self._txn)(service):
+                    self._note(service, StackChange.ACTION_REMOVED)
 
     def _prune(self) -> None:
         for service in orphans_of(self._request, members_of(self._txn, SERVICE, self._request.name)):

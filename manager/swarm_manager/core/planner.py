@@ -37,6 +37,7 @@ from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.recreation import recreate_lost_replicas
+from swarm_manager.core.orchestrate.retiring import retire
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
 from swarm_manager.core.orchestrate.start_order import StartOrder
@@ -149,6 +150,7 @@ def plan(
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
     charge_plan(txn, scope.services)
+    retire(txn, covers)
     _allocate_gateways(txn, scope, assigned)
     leaving = set(filter(covers, snapshot.leaving_networks))
     reap_networks(txn, leaving)

@@ -5,17 +5,18 @@
 lists, and this module reads them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from hashlib import sha256
 
-from swarm_api.objects_pb2 import Rollout, Service, SpecRevision, Task
+from swarm_api.objects_pb2 import Rollout, Service, SpecRevision, Task, UpdateStatus
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import PortConfig
 
-from swarm_manager.core.state.objects import copy_of, port_key
+from swarm_manager.core.state.objects import copy_of
 
 _DIGEST_BYTES = 8
+_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
 def digest_of(spec: ServiceSpec) -> bytes:
@@ -66,8 +67,9 @@ def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
 
 
 def specs_in_use(service: Service) -> list[ServiceSpec]:
-    """Return the specs whose volumes, secrets and networks the service needs: also old ones, in a stalled update."""
-    held = held_revisions(service).values() if service.rollout.stalled else ()
+    """Return the specs whose volumes, secrets and networks the service needs: also those that a slot may get again."""
+    is_over = service.update_status.state in _COMPLETED and not service.rollout.stalled  # the next plan lets them go
+    held = () if is_over else held_revisions(service).values()
     return [service.spec, *(revision.spec for revision in held)]
 
 
@@ -96,12 +98,13 @@ def held_spec(service: Service, task: Task) -> ServiceSpec | None:
     return None if revision is None else revision.spec
 
 
-def serving_port(service: Service, port: PortConfig) -> PortConfig:
-    """Return a published port with the target that the old tasks listen on, while their update is stalled."""
-    earlier = oldest_held(service) if service.rollout.stalled else None
-    old_ports = () if earlier is None else earlier.spec.endpoint.ports
-    same = (old for old in old_ports if port_key(old) == port_key(port) and old.publish_mode == port.publish_mode)
-    return next(same, port)
+def specs_of_tasks(service: Service, tasks: Collection[Task]) -> dict[str, ServiceSpec]:
+    """Return, by task id, the latest spec of each task's release, which says on which ports it is reached."""
+    specs = service.canary.stable, *(revision.spec for revision in revisions_of(service))
+    latest = {release_of(spec): spec for spec in specs}
+    samples = {task.spec_version.index: task for task in tasks}
+    by_version = {version: latest.get(release_of_task(task), service.spec) for version, task in samples.items()}
+    return {task.id: by_version[task.spec_version.index] for task in tasks}
 
 
 def waiting_entry(service: Service, release: bytes) -> Rollout.Waiting | None:

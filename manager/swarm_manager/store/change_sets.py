@@ -118,6 +118,7 @@ class ChangeSetBuilder:
         self.mounts = MountTerms()  # for `control/admission.py`
         self.ignores_budgets = False  # nodes change whatever the disruption budgets say
         self.is_rollback = False  # it passes whatever the quotas say
+        self.deployed_stack = ""  # its name, if the services that the write removes are pruned by a deploy
         self.share_of_room = 0.0  # how much it takes of what its tightest limit leaves, from 0 to 1
 
     def create(self, obj: Any) -> None:
@@ -131,6 +132,14 @@ class ChangeSetBuilder:
     def follow(self, obj: Any) -> None:
         """Update an object without a permission for it: it follows another change, or is the caller's own."""
         self.followers.add(obj.id)
+        self.update(obj)
+
+    def amend(self, obj: Any) -> None:
+        """Update an object, in place of any change of it so far."""
+        for change in self.change_set.changes:
+            if change.id == obj.id:
+                change.object.CopyFrom(wrap(kind_of(obj), obj))
+                return
         self.update(obj)
 
     def delete(self, obj: Any) -> None:

@@ -35,7 +35,8 @@ class StackRemoval:
         No warning or hint names the `hidden` services.
         """
         self._request, self._stack, self._hidden = request, stack, frozenset(hidden)
-        self._specs = {name_of(service): service.spec for service in services if not service.pending_delete}
+        present = [service for service in services if not service.pending_delete]
+        self._specs = {name_of(service): service.spec for service in present}
         self._members = {
             name: spec for name, spec in self._specs.items() if spec.annotations.labels.get(STACK_LABEL) == stack
         }
@@ -44,6 +45,8 @@ class StackRemoval:
         self._refuse_unknown_services()
         self._chosen = self._choose().difference(request.keep_services)
         orphans = self._orphans.difference(request.keep_services) if request.remove_orphans else set()
+        if not request.services:  # nothing is left of the deploy that they waited for
+            orphans |= self._members.keys() & {name_of(service) for service in present if service.retiring.pruned}
         #: The names of the stack's services that are removed, and of those that stay.
         self.removed = (self._chosen & self._members.keys()) | orphans
         self.kept = self._members.keys() - self.removed

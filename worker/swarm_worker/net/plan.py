@@ -88,6 +88,11 @@ class PublishedPort:
     local: bool = False
     affinity: bool = False  # as in `ServiceView`
     loopback: bool = False  # only for programs on the nodes, at 127.0.0.1
+    target_ports: tuple[int, ...] = ()  # one for each of `targets`, while their releases differ in it
+
+    def destinations(self) -> Iterator[tuple[str, int]]:
+        """Return the address and port of each target."""
+        return zip(self.targets, self.target_ports or [self.target_port] * len(self.targets), strict=True)
 
 
 @dataclass(frozen=True, order=True)
@@ -505,16 +510,20 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
     network = networks.get(item.network_id)
     services = (item.service_id, *item.shared_with)
     endpoints = tuple(found for key in services for found in network.serving_endpoints(key)) if network else ()
+    endpoints = tuple(endpoint for endpoint in endpoints if item.task_ports.get(endpoint.task_id) != 0)
     own = tuple(endpoint for endpoint in endpoints if endpoint.node_id == node_id)
     only, prefer = PortConfig.LOCAL_ONLY, PortConfig.LOCAL_PREFER
     is_local = item.port.local == only or (item.port.local == prefer and bool(own))
+    chosen = own if is_local else endpoints
+    target_ports = (item.task_ports.get(endpoint.task_id, item.port.target_port) for endpoint in chosen)
     return PublishedPort(
         published_port=item.port.published_port,
         protocol=PROTOCOLS[item.port.protocol],
         target_port=item.port.target_port,
         service_id=item.service_id,
         network_id=item.network_id,
-        targets=tuple(endpoint.address for endpoint in (own if is_local else endpoints)),
+        targets=tuple(endpoint.address for endpoint in chosen),
+        target_ports=tuple(target_ports) if item.task_ports else (),
         local=is_local,
         affinity=item.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP,
         loopback=bool(item.port.host_ip),

@@ -36,7 +36,7 @@ from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
 from swarm_manager.core.port_ledger import cluster_ports, host_port_owners, ports_in_use
 from swarm_manager.core.routes.declared import is_routed, may_borrow_hosts
-from swarm_manager.core.state.objects import copy_of, port_key
+from swarm_manager.core.state.objects import copy_of, networks_of_service, port_key
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import ADDRESS_REST_NS
@@ -144,6 +144,8 @@ def allocated_ports(view: View, service: Service) -> list[PortConfig]:
     """
     if is_at_rest(service):
         return []
+    if service.retiring.pruned:
+        return list(service.endpoint.ports)
     taken = {port_key(port) for port in service.spec.endpoint.ports}
     allocated = []
     for port in service.spec.endpoint.ports:
@@ -184,7 +186,7 @@ def _virtual_ips(txn: PlanningTransaction, service: Service) -> list[VirtualIp]:
         return []
     existing = {vip.network_id: vip.address for vip in service.endpoint.virtual_ips}
     virtual_ips = []
-    for network_id in sorted({a.target for a in service.spec.task.networks}):
+    for network_id in sorted(networks_of_service(service)):
         network = txn.networks.get(network_id)
         if network is None or network.spec.ingress or is_macvlan(network.spec):
             continue

@@ -17,10 +17,10 @@ from swarm_manager.core.dispatch.network_part import (
     is_unproven_member,
     names_unready_tasks,
 )
+from swarm_manager.core.dispatch.ports import had_other_ports, port_keys
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
 from swarm_manager.core.dispatch.task_part import as_sent, is_kept
 from swarm_manager.core.floating.holders import floating_addresses
-from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import (
@@ -28,6 +28,7 @@ from swarm_manager.core.state.objects import (
     is_assigned,
     is_live,
     is_serving,
+    networks_of_service,
     node_ports,
     published_ports,
 )
@@ -186,16 +187,17 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
             list(service.spec.task.networks),
             list(service.endpoint.virtual_ips),
             published_ports(service),
-            [serving_port(service, port) for port in service.spec.endpoint.ports],
+            service.retiring,
+            service.spec_version if had_other_ports(service) else None,
             node_ports(service),
         )
 
     if before is not None and after is not None and as_known(before) == as_known(after):
         return set()
     services = [service for service in (before, after) if service is not None]
-    networks = {a.target for service in services for a in service.spec.task.networks}
+    networks = {network_id for service in services for network_id in networks_of_service(service)}
     ingress = new.ingress_network()
-    if ingress is not None and any(published_ports(service) or node_ports(service) for service in services):
+    if ingress is not None and any(map(port_keys, services)):
         networks.add(ingress.id)
     return networks
 

@@ -40,6 +40,7 @@ from swarm_manager.core.dispatch.network_part import (
     network_part,
     plain_containers,
 )
+from swarm_manager.core.dispatch.ports import port_keys
 from swarm_manager.core.dispatch.routes import routing_parts, withdrawal_assignments
 from swarm_manager.core.dispatch.task_part import as_sent, is_kept, needs_of, task_part
 from swarm_manager.core.port_ledger import vxlan_port
@@ -48,8 +49,6 @@ from swarm_manager.core.state.derived import are_same, changed_ids
 from swarm_manager.core.state.objects import (
     is_serving,
     networks_of_service,
-    node_ports,
-    published_ports,
     stack_of,
 )
 from swarm_manager.core.state.snapshot import View
@@ -130,7 +129,7 @@ def _still_valid(parts: Mapping[str, Part], old: View, new: View) -> dict[str, P
     for service_id in changed_ids(old, new, "services"):
         for service in filter(None, (old.services.get(service_id), new.services.get(service_id))):
             stale |= networks_of_service(service)
-            if ingress is not None and (published_ports(service) or node_ports(service)):
+            if ingress is not None and port_keys(service):
                 stale.add(ingress.id)
     return {network_id: part for network_id, part in parts.items() if network_id not in stale}
 

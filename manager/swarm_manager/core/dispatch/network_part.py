@@ -11,7 +11,6 @@ from swarm_api.dispatcher_pb2 import (
     Assignment,
     EndpointAssignment,
     GatewayAssignment,
-    PortAssignment,
     ServiceAssignment,
 )
 from swarm_api.kinds import SERVICE
@@ -29,22 +28,21 @@ from swarm_api.types_pb2 import (
     TASK_STATE_STARTING,
 )
 
-from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.dispatch.assignment_set import (
     NO_PART,
     Part,
 )
-from swarm_manager.core.releases import serving_port
+from swarm_manager.core.dispatch.ports import had_other_ports, port_assignment, port_keys
 from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import (
     has_started,
     is_assigned,
     is_serving,
     is_withheld,
-    node_ports,
-    published_ports,
+    named_attachments,
     stack_of,
 )
+from swarm_manager.core.state.retiring import retiring_services
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.trail import differing_keys
 
@@ -89,6 +87,7 @@ def _services_of(view: View, network: Network) -> dict[str, Service]:
     """Return the services that the part may tell of, by id."""
     if network.spec.ingress:
         service_ids = frozenset(view.published.values()).union(*view.services_by_port.values())
+        service_ids |= {service.id for service in retiring_services(view)}
     else:
         service_ids = view.services_in_network(network.id)
     return {service_id: view.services[service_id] for service_id in service_ids}
@@ -108,7 +107,9 @@ def _changes(view: View, before: NetworkPart, changed_services: set[str]) -> _It
     for task_id in changed_tasks:
         yield f"endpoint/{network.id}/{task_id}", _endpoint(view, network, task_id, names_unready=names_unready)
     if network.spec.ingress:
-        yield from _changed_ports(view, before, changed_services)
+        owners = {(tasks.get(task_id) or before.tasks[task_id]).service_id for task_id in changed_tasks}
+        retargeted = {key for key in owners if key in view.services and had_other_ports(view.services[key])}
+        yield from _changed_ports(view, before, changed_services | retargeted)
     else:
         for service_id in changed_services:
             yield f"service/{network.id}/{service_id}", _service(view, network, service_id)
@@ -214,21 +215,9 @@ def _hostname_of(view: View, task: Task) -> str:
 def _changed_ports(view: View, before: NetworkPart, service_ids: set[str]) -> _Items:
     """Yield the ports that these services hold or share, now or before."""
     versions = filter(None, [*map(before.services.get, service_ids), *map(view.services.get, service_ids)])
-    for key in {key for service in versions for key in (*published_ports(service), *node_ports(service))}:
-        yield f"port/{key}", _port(view, before.network, key)
-
-
-def _port(view: View, network: Network, key: str) -> Assignment | None:
-    if key not in view.published:
-        return None
-    service = view.services[view.published[key]]
-    port = published_ports(service)[key]
-    if not port.published_port:
-        return None
-    item = PortAssignment(service_id=service.id, network_id=network.id, port=serving_port(service, port))
-    item.session_affinity = service.spec.endpoint.session_affinity
-    item.shared_with.extend(other.id for other in sharers(view, service, port))
-    return Assignment(port=item)
+    for key in {key for service in versions for key in port_keys(service)}:
+        item = port_assignment(view, before.network.id, key)
+        yield f"port/{key}", None if item is None else Assignment(port=item)
 
 
 def _service(view: View, network: Network, service_id: str) -> Assignment | None:
@@ -261,7 +250,7 @@ def _keeps_its_name(view: View, removed: Service, network: Network) -> bool:
 def aliases_of(service: Service, network_id: str) -> list[str]:
     """A service's further names in a network: the one within its stack, and those its attachment gives it."""
     name, stack = service.spec.annotations.name, stack_of(service)
-    names = {alias for a in service.spec.task.networks if a.target == network_id for alias in a.aliases}
+    names = {alias for a in named_attachments(service) if a.target == network_id for alias in a.aliases}
     if stack:
         names.add(name_in_file(stack, name))
     return sorted(names - {name, ""})

@@ -49,6 +49,7 @@ from swarm_manager.core.schedule.folder_ties import holds_slots
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import copy_of, is_live, is_serving, node_ports
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 
 #: In a dirty set: a task ended or was deleted, which freed resources, an address, a port or a dependency.
@@ -194,6 +195,8 @@ def _is_waited_for(task: Task, view: View) -> bool:
         or service.update_status.state not in _NO_UPDATE
         or (service.spec.depends_on and view.unassigned)  # it ends the wait of its fellows
         or (service.spec.recreations and view.unassigned)  # a lost replica waits until the others are ready
+        or service.HasField("retiring")
+        or retiring_after(view, service.id)
         or service.id in view.dependents
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)

@@ -26,6 +26,7 @@ from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.own_router import reads_labels
 from swarm_manager.core.state.objects import awaits_proof, copy_of, is_live, proven_since_ns, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.retiring import forerunner_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns, timestamp
 
@@ -54,14 +55,17 @@ class Witnesses:
         proof = copy_of(self._measures[release])
         named = _named_ports(self._view, self._service, task, proof.before)
         awaited = awaited_ports(proof, named, Sockets())
-        may_be_standby = release == own and (replaces is None or _needed_no_port(replaces))
+        has_fellows = release == own and self._by_release[release][0].service_id == task.service_id
+        may_be_standby = has_fellows and (replaces is None or _needed_no_port(replaces))
         proof.required = awaited.is_indispensable and not may_be_standby
         return proof if awaited.ports else None
 
     @cached_property
     def _by_release(self) -> dict[bytes, list[Task]]:
         """The witnesses of each release: those that run, or else the last one that listened. Running ones are first."""
-        tasks = self._view.tasks_of_service(self._service.id).values()
+        tasks = list(self._view.tasks_of_service(self._service.id).values())
+        if not any(map(was_proven, tasks)) and (forerunner := forerunner_of(self._view, self._service.id)):
+            tasks = list(self._view.tasks_of_service(forerunner.id).values())
         proven = [task for task in tasks if task.status.container.HasField("sockets") and was_proven(task)]
         proven.sort(key=lambda task: (is_live(task), proven_since_ns(task), task.id), reverse=True)
         samples = {task.spec_version.index: task for task in proven}
@@ -84,7 +88,8 @@ class Witnesses:
             reached_ports=sorted(ports & {port for sockets in own + earlier for port in sockets.reached_ports}),
             opened_after_s=max(sockets.opened_after_s for sockets in own),
         )
-        return Proof(before=before, named_before=sorted(_named_ports(self._view, self._service, witnesses[0], before)))
+        service = self._view.services[witnesses[0].service_id]
+        return Proof(before=before, named_before=sorted(_named_ports(self._view, service, witnesses[0], before)))
 
 
 def judge_proofs(txn: PlanningTransaction, service: Service) -> None:

@@ -38,7 +38,7 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
         task.run.CopyFrom(service.run)
         del task.endpoint.ports[:]  # the service has none until it is started, but the engine needs its own now
         task.endpoint.ports.extend(host_ports_of(service.spec))
-    task.networks.extend(_attachments(txn, service))
+    task.networks.extend(_attachments(txn, service, needs_ingress=_serves_kept(service)))
     if not task.networks:  # nothing to allocate
         task.status.state = TASK_STATE_PENDING
     return task
@@ -86,11 +86,17 @@ def cluster_attachments(task: TaskSpec) -> list[NetworkAttachmentConfig]:
     return [attachment for attachment in task.networks if is_network(attachment.target)]
 
 
-def _attachments(view: View, service: Service) -> list[NetworkAttachment]:
+def _serves_kept(service: Service) -> bool:
+    """Say whether a new task has to answer at routes or ports that an unfinished deploy removes."""
+    can_join = all(is_network(attachment.target) for attachment in service.spec.task.networks)
+    return can_join and bool(service.retiring.routes or service.retiring.ports)
+
+
+def _attachments(view: View, service: Service, *, needs_ingress: bool = False) -> list[NetworkAttachment]:
     """The networks that the service's tasks join, without addresses: those in the spec, and perhaps ingress."""
     named = cluster_attachments(service.spec.task)
     wanted = {a.target: NetworkAttachment(network_id=a.target, aliases=a.aliases) for a in named}
     ingress = view.ingress_network()
-    if ingress is not None and joins_ingress(view, service):
+    if ingress is not None and (needs_ingress or joins_ingress(view, service)):
         wanted.setdefault(ingress.id, NetworkAttachment(network_id=ingress.id))
     return list(wanted.values())

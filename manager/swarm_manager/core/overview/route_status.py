@@ -244,7 +244,8 @@ def route_targets(view: View, route: EffectiveRoute) -> list[RouteTarget]:
         ip = on_hosts[task.id].address if task.id in on_hosts else next(in_ingress, "")
         if ip:
             target.address = join_address(ip, special.ports.get(task.id, route.route.port))
-            target.serving = is_serving(task) and not view.node_is_gone(task.node_id)
+            gets_requests = special.weights.get(task.id, DEFAULT_WEIGHT) > 0
+            target.serving = gets_requests and is_serving(task) and not view.node_is_gone(task.node_id)
         targets.append(target)
     weights = [special.weights.get(target.task_id, DEFAULT_WEIGHT) if target.serving else 0 for target in targets]
     total = sum(weights) or 1

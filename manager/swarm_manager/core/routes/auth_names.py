@@ -18,7 +18,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_manager.core.releases import lingering_specs
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.own_router import reads_labels
-from swarm_manager.core.state.objects import networks_of_service, stack_of
+from swarm_manager.core.state.objects import networks_of_service, specs_of_kept_routes, stack_of
 from swarm_manager.core.state.snapshot import View
 
 _HOST_OF_URL = re.compile(r"(?<=://)[\w.-]+")
@@ -64,7 +64,7 @@ def is_auth_service(view: View, service: Service) -> bool:
     for name in short_names(service) | full_names(service):
         for naming in (view.services[key] for key in view.services_by_auth_host.get(name, ())):
             is_own = stack_of(naming) == stack if stack else naming.id == service.id
-            specs = (naming.spec, *lingering_specs(naming)) if is_own else ()
+            specs = (naming.spec, *lingering_specs(naming), *specs_of_kept_routes(naming)) if is_own else ()
             if any(name in auth_hosts(spec, with_labels=reads_labels(view)) for spec in specs):
                 return True
     return False
@@ -84,7 +84,7 @@ def offered_specs(offers: Iterable[Offer], stack: Iterable[ServiceSpec]) -> list
 
 def _all_offers(view: View) -> Iterator[Offer]:
     for service_id in sorted(set().union(*view.services_by_auth_host.values())):
-        if (service := view.route_services.get(service_id)) is None:
+        if (service := view.route_services.get(service_id)) is None or service.retiring.pruned:
             continue
         for name, options in defined_middlewares(service.spec).items():
             kinds = list(options.groups())

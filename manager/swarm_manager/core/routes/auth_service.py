@@ -31,6 +31,7 @@ class Candidate(NamedTuple):
     networks: frozenset[str]
     is_routed: bool
     authenticates: bool  # by its own word, or that of its stack
+    is_pruned: bool
 
 
 _candidates: Memo[frozenset[Candidate]] = Memo()
@@ -49,6 +50,7 @@ def with_auth_service(view: View, effective: EffectiveRoute, sites: Sites) -> Ef
     address = parse_auth_address(effective.route.forward_auth.address)
     asking = _candidate(view, view.services[effective.service_id])
     found = _named(view, asking, address.host)
+    found = [candidate for candidate in found if not candidate.is_pruned] or found
     if public := sites.route_at(address):
         behind = _candidate(view, view.services[public.service_id])
         if _is_own(behind, asking) or behind.networks & asking.networks:
@@ -101,4 +103,5 @@ def _candidate(view: View, service: Service) -> Candidate:
         cluster_networks(service),
         is_routed(view, service),
         is_auth_service(view, service),
+        service.retiring.pruned,
     )

@@ -47,6 +47,7 @@ class EffectiveRoute:
     auth_service_id: str = ""  # of the service that its forward authentication asks
     shared_with: tuple[str, ...] = ()  # the services of further containers that compose has scaled
     guarded_namespace: str = ""  # the other namespace that has its host, as in wide_guards.py
+    is_kept: bool = False  # an unfinished deploy has removed it, as in kept.py
 
     @property
     def service_ids(self) -> tuple[str, ...]:
@@ -117,6 +118,11 @@ def declared(view: View, service: Service, *, with_labels: bool, spec: ServiceSp
     return replace(wider, routes=tuple(routes), wide_guards=alone.wide_guards)
 
 
+def declaring_services(view: View) -> list[Service]:
+    """Return the services whose routes and labels count. A pruned one has only the routes that were kept of it."""
+    return [service for service in view.route_services.values() if not service.retiring.pruned]
+
+
 def namespace_around(stack: str, service: str) -> str:
     """Return the stack, else the narrowest namespace around the service."""
     return stack or service.rpartition("_")[0] or service
@@ -127,7 +133,7 @@ def _routes_of_namespace(view: View, service: Service) -> list[Route]:
 
     def by_namespace() -> dict[str, list[Route]]:
         found: dict[str, list[Route]] = {}
-        for member in sorted(view.route_services.values(), key=name_of):
+        for member in sorted(declaring_services(view), key=name_of):
             routes = found.setdefault(namespace_around(stack_of(member), name_of(member)), [])
             own = _read(view, member, member.spec, with_labels=True).routes
             routes += (effective.route for effective in own if effective.is_from_traefik)
@@ -256,7 +262,7 @@ def _published_port(spec: ServiceSpec) -> int:
 def _stack(view: View, service: Service) -> _Stack:
     def by_name() -> dict[str, _Stack]:
         members: dict[str, list[ServiceSpec]] = {}
-        for member in sorted(view.route_services.values(), key=name_of):
+        for member in sorted(declaring_services(view), key=name_of):
             if has_router_labels(member.spec):
                 members.setdefault(stack_of(member), []).append(member.spec)
         return {stack: _Stack(specs, _digest(specs)) for stack, specs in members.items() if stack}

@@ -47,11 +47,13 @@ def lost_guards(before: View, after: View) -> Iterator[LostGuard]:
 
 
 def _settled_routes(view: View) -> Mapping[str, EffectiveRoute]:
-    """Return the routes without the guards that are only held for earlier releases."""
-    updating = [copy_of(service) for service in view.route_services.values() if lingering_specs(service)]
+    """Return the routes without what is only held or kept for earlier releases."""
+    services = view.route_services.values()
+    updating = [copy_of(service) for service in services if lingering_specs(service) or service.retiring.routes]
     settled = Transaction(view)
     for service in updating:
         del service.rollout.held[:]
+        del service.retiring.routes[:]
         service.rollout.version = service.spec_version.index
         settled.put(SERVICE.number, service)
     return route_table(settled if updating else view).routes

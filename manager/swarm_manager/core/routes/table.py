@@ -15,11 +15,12 @@ from swarm_api.spec.web import web_port
 
 from swarm_manager.core.releases import lingering_specs
 from swarm_manager.core.routes.auth_service import auth_candidates, with_auth_service
-from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, secret_names
+from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, declaring_services, secret_names
 from swarm_manager.core.routes.guests import Invitations
 from swarm_manager.core.routes.held_guards import HeldGuards, place_of
 from swarm_manager.core.routes.host_network import why_off_limits
 from swarm_manager.core.routes.http_bars import http_bars
+from swarm_manager.core.routes.kept import with_kept_routes
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.nodes import routing_config
 from swarm_manager.core.routes.older_nodes import closed_until_finalized
@@ -31,7 +32,7 @@ from swarm_manager.core.routes.takeover import Bids
 from swarm_manager.core.routes.twin_names import restrained_twins
 from swarm_manager.core.routes.wide_guards import wide_guard_routes
 from swarm_manager.core.state.derived import Lookup
-from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of
+from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, specs_of_kept_routes
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -53,6 +54,7 @@ class RouteTable:
     own_router: str = ""  # the name of the service that has one of these ports
     conflicts: tuple[Conflict, ...] = ()
     suspended: tuple[EffectiveRoute, ...] = ()  # not served, because of `own_router`
+    unresolved: tuple[EffectiveRoute, ...] = ()  # the served ones, without what secrets and other services add
 
     def of_service(self, service_id: str) -> list[EffectiveRoute]:
         """Return the routes to one service."""
@@ -74,7 +76,7 @@ class RouteTable:
 def _secret_names(service: Service) -> set[str]:
     """Earlier specs count too: their guards may be held."""
     specs = service.spec, service.previous_spec, service.canary.stable, *(old.spec for old in service.history)
-    return secret_names(route for spec in specs for route in spec.routes)
+    return secret_names(route for spec in (*specs, *specs_of_kept_routes(service)) for route in spec.routes)
 
 
 _tables: Memo[RouteTable] = Memo()
@@ -99,11 +101,11 @@ def route_table(view: View) -> RouteTable:
 def _table(view: View) -> RouteTable:
     config, with_labels = with_default_ports(routing_config(view)), reads_labels(view)
     wanted = list(_claims_of_web_page(view))
-    for service in view.route_services.values():
+    for service in declaring_services(view):
         wanted += _claims_of(view, service, with_labels=with_labels)
     bids = Bids(view)
     claimed = {place_of(host, route.route) for _, route, host in wanted if not bids.shortfall(route, host)}
-    for service in view.route_services.values():
+    for service in declaring_services(view):
         wanted += _claims_of_dropped_guards(view, service, claimed, with_labels=with_labels)
     wanted.sort(key=lambda claim: (bids.shortfall(*claim[1:]), claim[0]))
     routes = merged_routes(view, {route.id: route for _, route, _ in wanted}.values())
@@ -115,12 +117,16 @@ def _table(view: View) -> RouteTable:
         loser = routes[conflict.loser.id]
         left = [host for host in loser.route.hosts if host != conflict.host]
         routes[loser.id] = replace(loser, route=with_hosts(loser.route, left))
+    routes = with_kept_routes(view, routes)
     sites = Sites(routes.values())
     served = {route.id: _completed(view, route, sites) for route in routes.values() if route.route.hosts}
     served |= {guard.id: _completed(view, guard, sites) for guard in wide_guard_routes(view, served.values())}
-    served |= {twin.id: twin for twin in restrained_twins(view, served.values())}
+    twins = {twin.id: twin for twin in restrained_twins(view, served.values())}
+    served |= twins
     served |= {bar.id: bar for bar in http_bars(view, served.values())}
-    return RouteTable(served, config, conflicts=tuple(filter(_matters, conflicts)))
+    own = (route for route in served.values() if not route.guarded_namespace)
+    unresolved = tuple(twins.get(route.id) or routes.get(route.id, route) for route in own)
+    return RouteTable(served, config, conflicts=tuple(filter(_matters, conflicts)), unresolved=unresolved)
 
 
 def _conflicts(view: View, wanted: list[_Claim]) -> Iterator[Conflict]:

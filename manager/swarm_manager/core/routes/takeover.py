@@ -12,7 +12,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import ServiceSpec
 
-from swarm_manager.core.routes.declared import EffectiveRoute, declared
+from swarm_manager.core.routes.declared import EffectiveRoute, declared, declaring_services
 from swarm_manager.core.routes.ownership import Conflict, namespace_of
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
@@ -25,7 +25,7 @@ class Bids:
         self._by_host: dict[str, Counter[str]] = defaultdict(Counter)
         if view.cluster is None or cluster_version(view.cluster) < Release(0, 4):
             return
-        for service in view.route_services.values():
+        for service in declaring_services(view):
             bids = _bids_in(view, service, service.spec)
             if service.spec_changed_by == AUTOMATIC_ROLLBACK:  # no permission was checked, so no bid may rise
                 bids &= _bids_in(view, service, service.previous_spec)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
+from itertools import chain
 
 from swarm_api.addresses import is_ip, join_address, split_address
 from swarm_api.dispatcher_pb2 import EndpointAssignment
@@ -11,7 +12,9 @@ from swarm_api.spec.networks import HOST_NETWORK, uses_host_network
 from swarm_api.spec.routing_config import HTTP_PORT
 from swarm_api.spec.task_template import container_fields
 
+from swarm_manager.core.releases import specs_of_tasks
 from swarm_manager.core.routes.declared import EffectiveRoute, declared
+from swarm_manager.core.routes.held_guards import place_of
 from swarm_manager.core.routes.host_network import leads_to_nodes, reserved_ports
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.table import WEB_ROUTE, RouteTable, route_table
@@ -102,11 +105,11 @@ def _special(view: View, table: RouteTable) -> Iterator[tuple[str, Targets]]:
     for service in view.route_services.values():
         old_tasks = _from_before_update(view, service)
         weights = _weights(view, service, old_tasks) if old_tasks else {}
-        earlier = _earlier_ports(view, service, old_tasks, with_labels=table.config.read_labels) if old_tasks else {}
+        own_routes = _routes_of_tasks(view, service, with_labels=table.config.read_labels) if old_tasks else {}
         for route in table.of_service(service.id):
             targets = _image_targets(view, route) if route.takes_image_port else USUAL
             if old_tasks:
-                targets = Targets(weights, _other_ports(route, {**targets.ports, **earlier.get(route.id, {})}))
+                targets = _by_release(view, route, own_routes, Targets(weights, targets.ports))
             if targets.weights or targets.ports:
                 yield route.id, targets
 
@@ -173,19 +176,32 @@ def _weights(view: View, service: Service, old_tasks: Mapping[str, Task]) -> dic
     return {task_id: canary if task_id in canaries else other for task_id in serving}
 
 
-def _earlier_ports(
-    view: View, service: Service, old_tasks: Mapping[str, Task], *, with_labels: bool
-) -> dict[str, dict[str, int]]:
-    """Return, by route and task, the port in the latest spec that had the task's container."""
-    specs = [*(revision.spec for revision in service.history), service.canary.stable]
-    containers = [container_fields(spec.task) for spec in specs]
-    of_images = _image_ports(list(view.tasks_of_service(service.id).values()))
-    ports: dict[str, dict[str, int]] = {}
-    for task in old_tasks.values():
-        if (container := container_fields(task.spec)) in containers:
-            spec = specs[containers.index(container)]
-            for route in declared(view, service, with_labels=with_labels, spec=spec).routes:
-                ports.setdefault(route.id, {})[task.id] = (
-                    of_images[task.id] if route.takes_image_port else route.route.port
-                )
-    return ports
+def _routes_of_tasks(view: View, service: Service, *, with_labels: bool) -> dict[str, Sequence[EffectiveRoute]]:
+    """Return, by task id, the routes of each live task's own release."""
+    specs = specs_of_tasks(service, list(filter(is_live, view.tasks_of_service(service.id).values())))
+    return {key: declared(view, service, with_labels=with_labels, spec=spec).routes for key, spec in specs.items()}
+
+
+def _by_release(
+    view: View, route: EffectiveRoute, own_routes: Mapping[str, Sequence[EffectiveRoute]], usual: Targets
+) -> Targets:
+    """Give each task the port of its release. One whose release names none gets no requests while others serve."""
+    of_images = _image_ports(tasks_of_route(view, route))
+    ports = {}
+    for task_id, routes in own_routes.items():
+        if (own := _counterpart(route, routes)) is not None:
+            ports[task_id] = of_images[task_id] if own.takes_image_port else own.route.port
+    weights = dict(usual.weights)
+    if any(is_serving(task) and not view.node_is_gone(task.node_id) for task in map(view.tasks.__getitem__, ports)):
+        weights |= dict.fromkeys(own_routes.keys() - ports.keys(), 0)
+    return Targets(weights, _other_ports(route, {**usual.ports, **ports}))
+
+
+def _counterpart(route: EffectiveRoute, routes: Sequence[EffectiveRoute]) -> EffectiveRoute | None:
+    """Return the route of a release that is for the same requests, or else for the same port."""
+    forwarding = [other for other in routes if not other.route.HasField("redirect")]
+    same = (other for other in forwarding if other.id == route.id)
+    places = {place_of(host, route.route) for host in route.route.hosts}
+    at_place = (other for other in forwarding if places & {place_of(host, other.route) for host in other.route.hosts})
+    at_port = (other for other in forwarding if other.route.port == route.route.port)
+    return next(chain(same, at_place, at_port), None)

@@ -18,7 +18,7 @@ from swarm_api.routing.labels.options import MAX_PRIORITY, LimitError, options_o
 from swarm_api.routing.labels.traefik_middlewares import is_enabled, local_name
 from swarm_api.routing_pb2 import Route
 
-from swarm_manager.core.routes.declared import EffectiveRoute, declared, namespace_around
+from swarm_manager.core.routes.declared import EffectiveRoute, declared, declaring_services, namespace_around
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.ownership import namespace_of
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, stack_of
@@ -51,7 +51,7 @@ def twin_of(view: View, route: EffectiveRoute) -> Twin | None:
 
 def restrained_twins(view: View, routes: Collection[EffectiveRoute]) -> Iterator[EffectiveRoute]:
     """Yield the routes that have to change, closed or with a lower priority."""
-    twins = {route.id: twin for route in routes if (twin := twin_of(view, route))}
+    twins = {route.id: twin for route in routes if not route.is_kept and (twin := twin_of(view, route))}
     guards: dict[str, list[Route]] = defaultdict(list)
     for route in routes:
         if route.is_from_traefik and route.id not in twins and (route.closed or is_guarded(route.route)):
@@ -113,7 +113,7 @@ def _used_middlewares(definitions: Collection[_Definition]) -> set[_Name]:
 
 def _index(view: View) -> _Index:
     index: _Index = defaultdict(set)
-    for service in view.route_services.values():
+    for service in declaring_services(view):
         for name, definition in _definitions(service).items():
             index[namespace_around(stack_of(service), name_of(service)), name].add(definition)
             if service.labels_reach_all_stacks and service.spec_changed_by != AUTOMATIC_ROLLBACK:

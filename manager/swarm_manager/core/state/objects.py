@@ -9,7 +9,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.routing.labels._forward_auth import auth_hosts
-from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import (
@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
+    NetworkAttachmentConfig,
     PortConfig,
 )
 
@@ -123,7 +124,7 @@ def port_text(port: PortConfig, *, target: bool = False) -> str:
 
 def published_ports(service: Service) -> dict[str, PortConfig]:
     """The ports a service holds on every node: those it names, and those the allocator gave it, by `port_key`."""
-    if service.pending_delete or is_at_rest(service):
+    if service.pending_delete or service.retiring.pruned or is_at_rest(service):
         return {}
     named = [p for p in service.spec.endpoint.ports if p.published_port and not is_standalone(service)]
     return {
@@ -145,19 +146,32 @@ def node_ports(service: Service) -> set[str]:
 
 def mentions_routes(service: Service) -> bool:
     """Return whether the service has routes or a router's labels, and was not removed."""
-    return not service.pending_delete and bool(service.spec.routes or has_router_labels(service.spec))
+    has_routes = bool(service.spec.routes or service.retiring.routes)
+    return not service.pending_delete and (has_routes or has_router_labels(service.spec))
 
 
 def named_auth_hosts(service: Service) -> set[str]:
     """Return the hosts named for forward authentication in the service's present, previous and held specs."""
     held = {release.version for release in service.rollout.held}
     earlier = (revision.spec for revision in service.history if revision.version.index in held)
-    return {host for spec in (service.spec, service.previous_spec, *earlier) for host in auth_hosts(spec)}
+    specs = service.spec, service.previous_spec, *earlier, *specs_of_kept_routes(service)
+    return {host for spec in specs for host in auth_hosts(spec)}
+
+
+def specs_of_kept_routes(service: Service) -> list[ServiceSpec]:
+    """Return a spec for each route that was removed from the service and still serves."""
+    return [ServiceSpec(routes=[kept.route]) for kept in service.retiring.routes]
+
+
+def named_attachments(service: Service) -> list[NetworkAttachmentConfig]:
+    """Return where the service has names, and which aliases: also those that an unfinished deploy removes."""
+    own = () if service.retiring.pruned else service.spec.task.networks
+    return [*own, *service.retiring.networks]
 
 
 def networks_of_service(service: Service) -> set[str]:
-    """The networks a service's spec names."""
-    return {attachment.target for attachment in service.spec.task.networks}
+    """The networks a service's spec names, and those that it has yet to leave."""
+    return {attachment.target for attachment in (*service.spec.task.networks, *service.retiring.networks)}
 
 
 def left_network(service: Service) -> str:

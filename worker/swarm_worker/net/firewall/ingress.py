@@ -104,7 +104,7 @@ def ports(plan: NetworkPlan) -> Ports:
     """The published ports that have endpoints. The kernel refuses connections to the others by itself."""
     targets = {
         (port.protocol, port.published_port): Targets(
-            tuple(f"{address} . {port.target_port}" for address in port.targets), port.affinity
+            tuple(f"{address} . {target_port}" for address, target_port in port.destinations()), port.affinity
         )
         for port in plan.ports
         if port.targets
