@@ -13,6 +13,7 @@ from swarm_api.states import is_wanted
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
+from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError
 
@@ -67,7 +68,8 @@ def search(view: View, kind: Kind[O], text: str, sees: Callable[[Any], bool]) ->
     """
     ids = [found for found in view.ids_matching(kind.number, text) if sees(view.get(kind.number, found))]
     if not ids and kind.number == TASK.number and (tasks := list(filter(sees, tasks_at(view, text)))):
-        ids = [max(tasks, key=lambda task: (is_wanted(task), task.meta.created_at.ToNanoseconds())).id]
+        in_service = [task for task in tasks if outgoing_task(view, task) is None]
+        ids = [max(in_service or tasks, key=lambda task: (is_wanted(task), task.meta.created_at.ToNanoseconds())).id]
     if len(ids) > 1:
         raise BadRequestError(f"{text!r} means {len(ids)} {kind.noun}s ({first_few(ids)}): use a complete id")
     return view.referred_to(kind, ids[0]) if ids else None

@@ -8,7 +8,7 @@ from swarm_api.control_pb2 import WaitDrainedResponse
 from swarm_api.kinds import VOLUME, Stored
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
-from swarm_api.states import has_ended, is_at_rest, is_moving, is_wanted
+from swarm_api.states import has_ended, is_at_rest, is_failure, is_moving, is_wanted
 
 from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
@@ -48,6 +48,7 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
     if not (tasks := left or blocked or pending):
         return WaitDrainedResponse(verdict=WaitDrainedResponse.VERDICT_DRAINED)
     node, reasons = view.name_of_node(node_id), {task.replaces: task.status.err for task in pending}
+    reasons = _failures_of_successors(view, left) | reasons
     reasons |= _waits_for_budgets(view, left, sees)
     named = sorted(_describe(task, node, reasons.get(task.id, task.status.err)) for task in filter(sees, tasks))
     count = f"{len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} {'left' if left else 'pending'}"
@@ -55,6 +56,14 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
         verdict=WaitDrainedResponse.VERDICT_BLOCKED if blocked else WaitDrainedResponse.VERDICT_WAITING,
         reason=f"{node}: {count}: {'; '.join(named[:_MAX_NAMED])}".removesuffix(": "),
     )
+
+
+def _failures_of_successors(view: View, tasks: list[Task]) -> dict[str, str]:
+    """Return why the last successors of these tasks could not take over, by the ids of the tasks."""
+    service_ids = {task.service_id for task in tasks}
+    fellows = (task for service_id in service_ids for task in view.tasks_of_service(service_id).values())
+    latest = {task.replaces: task.status for task in sorted(fellows, key=created_ns)}
+    return {key: f"its replacement failed: {status.err}" for key, status in latest.items() if is_failure(status)}
 
 
 def _waits_for_budgets(view: View, tasks: list[Task], sees: Callable[[Stored], bool]) -> dict[str, str]:

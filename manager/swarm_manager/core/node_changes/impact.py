@@ -20,6 +20,7 @@ from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import Copy, holds_data, is_lost
 from swarm_manager.core.schedule.folder_ties import holds_slots, tied_slots
 from swarm_manager.core.schedule.folders import recorded_nodes
+from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -160,7 +161,10 @@ def _outages(view: View, after: View, changes: NodeChanges, evicted: Mapping[str
             replaced += [task for task in tasks if task.id not in reasons]
         else:
             replaced += tasks
-    reasons |= without_place(after, replaced)
+    fellows = (task for service_id in evicted for task in view.tasks_of_service(service_id).values())
+    placed = (task for task in fellows if is_wanted(task) and is_live(task) and is_assigned(task))
+    succeeded = {task.replaces for task in placed if task.node_id not in changes}
+    reasons |= without_place(after, (task for task in replaced if task.id not in succeeded))
     for service_id, tasks in sorted(evicted.items(), key=lambda item: name_of(view.services[item[0]])):
         if down := [task for task in tasks if task.id in reasons or task.shares_network_of in reasons]:
             reason = reasons.get(down[0].id, "It shares the network of a task that cannot move.")
@@ -173,7 +177,7 @@ def _evicted(view: View, after: View, changes: NodeChanges) -> dict[str, list[Ta
     tasks = sorted((task for task in held if is_live(task) and is_wanted(task)), key=lambda task: (task.slot, task.id))
     services = (view.services.get(service_id) for service_id in {task.service_id for task in tasks})
     rules = {service.id: NodeRules(service) for service in services if service and not service.pending_delete}
-    tasks = [task for task in tasks if task.service_id in rules]
+    tasks = [task for task in tasks if task.service_id in rules and outgoing_task(view, task) is None]
     leaving = {task.id for task in tasks if rules[task.service_id].verdict(after, task) is not Stay.MAY_STAY}
     found: dict[str, list[Task]] = {}
     for task in tasks:

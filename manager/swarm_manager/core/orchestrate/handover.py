@@ -65,7 +65,7 @@ def _hand_over(txn: PlanningTransaction, old: Task, heirs: list[Task], new_ids: 
 
 def stop_predecessors(txn: PlanningTransaction, service_id: str) -> None:
     """Stop the tasks that the prepared ones of this service wait for."""
-    heirs = (task for task in txn.tasks_of_service(service_id).values() if task.predecessors)
+    heirs = (task for task in txn.tasks_of_service(service_id).values() if task.predecessors and is_wanted(task))
     prepared = (task for task in heirs if task.status.state >= TASK_STATE_READY and is_live(task))
     for task_id in sorted({key for task in prepared for key in task.predecessors}):
         if (old := txn.tasks.get(task_id)) is not None and is_live(old):

@@ -26,7 +26,7 @@ from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_de
 from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.orchestrate.spec_changes import monitor_ns
-from swarm_manager.core.orchestrate.turns import can_take_over, claim_for_start
+from swarm_manager.core.orchestrate.turns import can_take_over, claim_for_start, withdraw_outdated_successor
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_live, is_proven, was_proven
@@ -40,6 +40,7 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     """Take the next step in a slot of a replicated service."""
     if _is_quiet(reconciler, slot, rules):
         return
+    withdraw_outdated_successor(reconciler, slot)
     settle_stand_in(reconciler, slot, is_outdated)
     _settle_turn(reconciler, slot, rules)
     _replace_lost(reconciler, slot, rules, is_outdated)
@@ -53,6 +54,7 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
     """Take the next step in a slot of a global service: its tasks wait for their node, or end, but never move."""
     if _is_quiet(reconciler, slot, rules):
         return
+    withdraw_outdated_successor(reconciler, slot)
     for task in reversed(slot.wanted()):
         if not is_live(task) or rules.verdict(reconciler.txn, task) is Stay.MAY_STAY:
             continue
@@ -103,12 +105,13 @@ def replace(
 
 def _is_under_way(view: View, task: Task) -> bool:
     """Say whether the task works, or may be about to."""
-    return has_started(task) and not (task.status.container.exited or view.node_is_gone(task.node_id))
+    has_ended = not is_live(task) or task.status.container.exited
+    return has_started(task) and not (has_ended or view.node_is_gone(task.node_id))
 
 
 def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:
     """Create the missing task of a slot that has only history, once the delay after a failure has passed."""
-    last = slot.history()[-1]
+    last = slot.last_holder()
     not_before_ns = 0
     if last.status.state in _ENDED_BY_ITSELF:
         is_outdated = reconciler.differs_from_newest(slot)
@@ -195,11 +198,12 @@ def _release_volumes(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules
 
 
 def _replace_now(reconciler: ServiceReconciler, slot: Slot, tasks: list[Task]) -> None:
-    for task in tasks:
+    holders = [task for task in tasks if outgoing_task(reconciler.txn, task) is None]
+    # A successor that waits for its turn goes first, so that a leader who dies here does not leave it the slot.
+    for task in sorted(tasks, key=lambda task: task in holders):
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
-    if tasks and not slot.wanted():
-        has_awaited_turn = tasks[-1].turn and tasks[-1].replaces == tasks[0].id
-        reconciler.create(slot, replaces=tasks[0] if has_awaited_turn else tasks[-1])
+    if holders and not slot.wanted():
+        reconciler.create(slot, replaces=holders[-1])
 
 
 def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test) -> None:
@@ -215,6 +219,8 @@ def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test)
         if decision.replace and not _ended_before_it_started(old):
             _bridge_update(reconciler, slot, old, decision.not_before_ns)
         return
+    if outgoing_task(reconciler.txn, ended[-1]) is not None:  # both have ended, as in a reboot
+        reconciler.set_desired(slot, ended.pop(), TASK_STATE_SHUTDOWN)
     last = ended[-1]
     decision = restart_decision(slot, last, reconciler.restart_of(last), is_outdated)
     if decision.replace and _ended_before_it_started(last) and reconciler.must_wait(decision.not_before_ns):

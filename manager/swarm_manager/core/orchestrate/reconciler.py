@@ -52,6 +52,11 @@ class Slot:
         old = [task for task in self.tasks.values() if task.desired_state > TASK_STATE_RUNNING]
         return sorted(old, key=lambda t: (created_ns(t), ns(t.status.timestamp), t.id))
 
+    def last_holder(self) -> Task:
+        """Return the task whose release a slot without a wanted task had last."""
+        history = self.history()
+        return next((task for task in reversed(history) if task.turn != Task.TURN_MISSED), history[-1])
+
     def _depth(self, task: Task) -> int:
         """The length of the chain of tasks that this one replaces."""
         depth, seen = 0, {task.id}
@@ -248,6 +253,8 @@ class ServiceReconciler:
     def set_desired(self, slot: Slot, task: Task, state: TaskState.ValueType) -> Task:
         """Move a task's desired state forward."""
         new = self.txn.set_desired(task, state)
+        if state > TASK_STATE_RUNNING and outgoing_task(self.txn, task) is not None:
+            new.turn = Task.TURN_MISSED
         slot.tasks[task.id] = new
         return new
 

@@ -134,7 +134,9 @@ def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
         return []
     tasks = [task for slot in reconciler.in_order() for task in _present_tasks(slot, service, is_new=is_new)]
     if is_stalled and not is_new and (is_switched_off(service.spec) or not tasks):
-        return candidates  # a start brings back what the stop took
+        # A start brings back what the stop took, but no fallback onto data that a starting task may have changed.
+        unsafe = {task.fallback.release for task in tasks if task.fallback.data} - releases_of_tasks(tasks)
+        return [held for held in candidates if held.id not in unsafe]
     if is_stalled and reconciler.has_local_data:
         for held in candidates:
             _note_slots(reconciler, held, tasks)
@@ -157,7 +159,8 @@ def _present_tasks(slot: Slot, service: Service, *, is_new: bool) -> list[Task]:
     # The empty slot of a global service may be long out of use, as on a drained node.
     if service.spec.HasField("global") and (is_new or not service.HasField("update_status")):
         return []
-    return [task for task in slot.history()[-1:] if task.desired_state < TASK_STATE_REMOVE]
+    last = slot.last_holder()
+    return [last] if last.desired_state < TASK_STATE_REMOVE else []
 
 
 def _note_slots(reconciler: ServiceReconciler, held: Rollout.Held, tasks: list[Task]) -> None:

@@ -49,11 +49,12 @@ def has_fallback(service: Service, task: Task) -> bool:
 def has_run_on_data(task: Task) -> bool:
     """Say whether the task has run on the data of its fallback, or has ended in a way that leaves it open."""
     status, container = task.status, task.status.container
-    if not task.fallback.data or status.state == TASK_STATE_REJECTED:
+    if not task.fallback.data or status.state == TASK_STATE_REJECTED or task.turn == Task.TURN_MISSED:
         return False
     if status.HasField("running_since") or container.pid or container.exit_code or status.interrupted:
         return True
-    was_refused = status.state == TASK_STATE_FAILED and bool(container.container_id)  # as for a mistyped command
+    # The engine refuses to start a mistyped command, for one.
+    was_refused = status.state == TASK_STATE_FAILED and bool(container.container_id) and not status.unhealthy
     return not (is_live(task) or was_refused)
 
 

@@ -7,17 +7,22 @@ Theory of operation
 
     A successor cannot be prepared if it needs the outgoing task's address in a full network, or if tasks trade places,
     as when two services swap their host ports.  Then the outgoing task stops as soon as that frees a place.
+
+    A successor that is given up before its turn has *missed* it, and says nothing about the release of its slot.
 """
 
+from itertools import count
+
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
-from swarm_api.types_pb2 import TASK_STATE_READY
+from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
+from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, place, waits_for_node
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.times import SECOND_NS, timestamp
 
 
 def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
@@ -27,6 +32,15 @@ def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
     if needs_address_of(view, task, outgoing):
         return fits_without(view, task, outgoing)
     return waits_for_node(task) and _trades_places(view, task, outgoing)
+
+
+def withdraw_outdated_successor(reconciler: ServiceReconciler, slot: Slot) -> None:
+    """Give up a successor whose update was superseded. It would get the slot if the outgoing task ended."""
+    task = slot.newest()
+    if task is None or task.turn != Task.TURN_OF_UPDATE or outgoing_task(reconciler.txn, task) is None:
+        return
+    if reconciler.is_outdated(task) and reconciler.is_unstable(task):
+        reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
 
 
 def claim_for_start(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool:
@@ -49,11 +63,17 @@ def _trades_places(view: View, task: Task, outgoing: Task) -> bool:
     pairs = [(new, old) for new in waiting if new.service_id != task.service_id and (old := outgoing_task(view, new))]
     pairs.append((task, outgoing))
     while len(pairs) > 1 and pairs[-1][0] is task:
-        leaving: dict[str, list[Task]] = {}
-        for _, old in pairs:
-            leaving.setdefault(old.node_id, []).append(old)
-        fitting = [(new, old) for new, old in pairs if any(fits_without(view, new, *olds) for olds in leaving.values())]
+        fitting = _fitting_together(view, pairs)
         if len(fitting) == len(pairs):
             return True
         pairs = fitting
     return False
+
+
+def _fitting_together(view: View, pairs: list[tuple[Task, Task]]) -> list[tuple[Task, Task]]:
+    """End all outgoing tasks on trial, and return the pairs whose successors get a node then."""
+    trial = PlanningTransaction(view, timestamp(view.clock_ns), (f"trial{number}" for number in count()))
+    for _, old in pairs:
+        trial.set_status(trial.set_desired(old, TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN, "")
+    placed = {task.id for task in place(trial, [new for new, _ in pairs])}
+    return [(new, old) for new, old in pairs if new.id in placed]

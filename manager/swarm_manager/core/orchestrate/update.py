@@ -24,34 +24,25 @@ For a canary (see `canary`) only the slots of its share are replaced.  After the
 promoted.  They are still monitored: a replacement that fails then is a failure of the update, however late.
 """
 
-from collections.abc import Iterator
-from enum import Enum
-from functools import cached_property, partial
-
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
-    TASK_STATE_COMPLETE,
-    TASK_STATE_FAILED,
     TASK_STATE_READY,
-    TASK_STATE_REJECTED,
     TASK_STATE_SHUTDOWN,
     UpdateConfig,
 )
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
-from swarm_manager.core.orchestrate.availability import awaits_readiness, is_down, runs, was_failing
+from swarm_manager.core.orchestrate.availability import awaits_readiness, runs, was_failing
 from swarm_manager.core.orchestrate.budget import blocked, has_budget
-from swarm_manager.core.orchestrate.canary import size_of
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.healing import order_of_moving, replace
-from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.proofs import is_overdue
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns, slot_key
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
 from swarm_manager.core.orchestrate.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.spec_changes import (
@@ -65,29 +56,19 @@ from swarm_manager.core.orchestrate.spec_changes import (
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.orchestrate.turns import can_take_over
-from swarm_manager.core.orchestrate.update_failures import error_of, fails_update, fall_back, fallback_for, is_of_update
+from swarm_manager.core.orchestrate.update_failures import error_of, fall_back, fallback_for
+from swarm_manager.core.orchestrate.update_slots import FAILURES, Side, UpdateSlots
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
+from swarm_manager.core.state.times import ns, seconds_ns
 
 #: The states in which an update replaces or monitors tasks.
 IN_PROGRESS = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY, UpdateStatus.STATE_ROLLBACK_STARTED})
 _REPLACING = IN_PROGRESS - {UpdateStatus.STATE_CANARY}
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 _USUAL_START_NS = seconds_ns(60)
-#: Each successor without a node holds addresses, and so many of them mean that the release fits nowhere.
-_MAX_WITHOUT_NODE = 16
-_FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
-
-
-class _Side(Enum):
-    """Which spec a task matches."""
-
-    CURRENT = "the service's spec"
-    STABLE = "the spec for tasks outside the canary"
-    NEITHER = "an older one: the task has to be replaced"
 
 
 class Update:
@@ -96,21 +77,17 @@ class Update:
     def __init__(self, reconciler: ServiceReconciler) -> None:
         self._reconciler = reconciler
         self._is_outdated = reconciler.is_outdated
-        self._is_of_update = partial(is_of_update, reconciler)
-        self._is_failure = partial(fails_update, reconciler)
         self._is_budget_spent = False
-        rules = NodeRules(reconciler.service)
-        filled = ((slot, newest) for slot in reconciler.in_order() if (newest := slot.newest()) is not None)
-        self._slots = [(slot, task) for slot, task in filled if not is_left_out(reconciler.txn, rules, task)]
+        self._slots = UpdateSlots(reconciler)
 
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
         self._take_step()
         if self._status.state in _PAUSED and self._status.failed:
-            for slot, _ in self._slots:
+            for slot, _ in self._slots.filled:
                 fall_back(self._reconciler, slot)
         elif self._status.state in _PAUSED:
-            self._take_turns(self._busy())
+            self._take_turns(self._slots.busy())
         self._note_budget()
 
     def _take_step(self) -> None:
@@ -118,9 +95,9 @@ class Update:
             return
         if self._make_room():
             return
-        busy = self._busy()
+        busy = self._slots.busy()
         self._take_turns(busy)
-        due = list(self._due())
+        due = list(self._slots.due())
         if due and update_waits_for(self._reconciler.txn, self._reconciler.service):
             return
         self._replace_next(due, busy)
@@ -134,15 +111,17 @@ class Update:
         if not due:
             return
         reconciler, began_ns = self._reconciler, ns(self._status.started_at)
-        limit = self._parallelism() or len(self._slots)
+        limit = self._parallelism() or len(self._slots.filled)
         failing = {slot.key for slot, _, _ in due if was_failing(reconciler, slot, began_ns)}
         never_ready = {slot.key for slot, _, _ in due if awaits_readiness(slot)}
-        if len(failing | never_ready) == len(self._slots):
-            limit = len(self._slots)
-        down = self._down - self._tolerated()
+        if len(failing | never_ready) == len(self._slots.filled):
+            limit = len(self._slots.filled)
+        down = self._slots.down - self._slots.tolerated()
         down_after_update = down - {slot.key for slot, _, _ in due}
-        preparing = {slot.key for slot, _, _ in self._turns()} - self._passed_over() - self._without_node
-        taken = busy - preparing - self._passed_over() - self._without_node
+        preparing = (
+            {slot.key for slot, _, _ in self._slots.turns()} - self._slots.passed_over() - self._slots.without_node
+        )
+        taken = busy - preparing - self._slots.passed_over() - self._slots.without_node
         for slot, task, is_update in due:
             if len(taken) >= limit:
                 return
@@ -154,70 +133,21 @@ class Update:
             if len(taken | missing) < limit and self._replace(slot, task, is_update=is_update, is_broken=is_broken):
                 taken.add(slot.key)
 
-    def _turns(self) -> list[tuple[Slot, Task, Task]]:
-        """Return the slots in which a successor of this update waits for its turn, with it and the outgoing task."""
-        made = ((slot, task) for slot, task in self._slots if task.turn == Task.TURN_OF_UPDATE)
-        waiting = ((slot, task, old) for slot, task in made if (old := outgoing_task(self._reconciler.txn, task)))
-        return [(slot, task, old) for slot, task, old in waiting if self._side(task) is not _Side.NEITHER]
-
     def _take_turns(self, busy: set[SlotKey]) -> None:
         """Stop the outgoing tasks whose successors can start, as far as the service can spare them."""
-        if not (turns := self._turns()):
+        if not (turns := self._slots.turns()):
             return
-        reconciler, limit = self._reconciler, self._parallelism() or len(self._slots)
-        taken = busy - {slot.key for slot, _, _ in turns} - self._passed_over() - self._without_node
-        down = self._down - self._tolerated()
+        reconciler, limit = self._reconciler, self._parallelism() or len(self._slots.filled)
+        taken = busy - {slot.key for slot, _, _ in turns} - self._slots.passed_over() - self._slots.without_node
+        down = self._slots.down - self._slots.tolerated()
         for slot, task, old in turns:
             can_spare = not runs(reconciler, slot) or len((taken | down) - {slot.key}) < limit
-            if can_spare and can_take_over(reconciler.txn, task, old) and self._spend_budget([old]):
+            if not can_spare and NodeRules(reconciler.service).verdict(reconciler.txn, old) is Stay.MUST_LEAVE:
+                reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)  # a drain does not wait for other slots
+            elif can_spare and can_take_over(reconciler.txn, task, old) and self._spend_budget([old]):
                 reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
                 taken.add(slot.key)
-                self._without_node.discard(slot.key)
-
-    @cached_property
-    def _without_node(self) -> set[SlotKey]:
-        """The slots whose new task finds no node, and for which the update has given up nothing."""
-        txn = self._reconciler.txn
-        stranded, unfit = [], []
-        for slot, task in self._slots:
-            if not waits_for_node(task) or (old := slot.tasks.get(task.replaces)) is None:
-                continue
-            facts = txn.facts.get(old.node_id)
-            if facts is None or facts.refusal:
-                stranded.append(slot.key)
-            elif outgoing_task(txn, task) is not None:
-                unfit.append(slot.key)
-        return {*stranded, *unfit[:_MAX_WITHOUT_NODE]}
-
-    def _busy(self) -> set[SlotKey]:
-        return {slot.key for slot, task in self._slots if self._is_busy(slot, task)} | self._on_trial()
-
-    def _on_trial(self) -> set[SlotKey]:
-        """Return the slots that try the new release, until it has outlived the monitoring period in one of them."""
-        reconciler = self._reconciler
-        if self._status.state in ROLLING_BACK or self._config.failure_action == UpdateConfig.FAILURE_ACTION_CONTINUE:
-            return set()
-        if reconciler.has_worked_for(monitor_ns(reconciler.service)):
-            return set()
-        proven = (slot for slot, task in self._slots if task.replaces and self._is_of_update(task) and is_proven(task))
-        ended = (task for slot, _ in self._slots for task in slot.history() if task.status.state == TASK_STATE_COMPLETE)
-        is_short_lived = any(map(self._is_of_update, ended))
-        return set() if is_short_lived else {slot.key for slot in proven if runs(reconciler, slot)} - self._tolerated()
-
-    @cached_property
-    def _down(self) -> set[SlotKey]:
-        return {slot.key for slot, task in self._slots if not self._is_away(task) and is_down(self._reconciler, slot)}
-
-    def _tolerated(self) -> set[SlotKey]:
-        """Return the slots whose failures the update's settings allow, or that failed for good before a resume."""
-        if self._status.ignores_budget:
-            return self._down
-        if self._config.failure_action == UpdateConfig.FAILURE_ACTION_CONTINUE:
-            return {slot.key for slot, _ in self._slots if self._was_tried(slot)}
-        resumed_ns = ns(self._status.resumed_at)
-        ended = ((slot, task) for slot, task in self._slots if task.status.state == TASK_STATE_FAILED)
-        disregarded = {slot.key for slot, task in ended if ns(task.status.timestamp) < resumed_ns}
-        return disregarded | set(map(slot_key, self._last_failures()))
+                self._slots.without_node.discard(slot.key)
 
     @property
     def _status(self) -> UpdateStatus:
@@ -237,7 +167,9 @@ class Update:
         state = self._status.state
         if state in IN_PROGRESS:
             return True
-        if state in _PAUSED or not (self._turns() or any(self._is_outdated(task) for _, task in self._slots)):
+        if state in _PAUSED or not (
+            self._slots.turns() or any(self._is_outdated(task) for _, task in self._slots.filled)
+        ):
             return False
         if self._only_joins_ingress():  # a restart, so that a failure does not roll back an earlier update
             self._reconciler.service = copy_of(self._reconciler.service)
@@ -250,80 +182,10 @@ class Update:
         service = self._reconciler.service
         if service.spec.routes or not is_routed(self._reconciler.txn, service):
             return False
-        specs = (ServiceSpec(task=task.spec, endpoint=task.endpoint.spec) for _, task in self._slots)
+        specs = (ServiceSpec(task=task.spec, endpoint=task.endpoint.spec) for _, task in self._slots.filled)
         return not any(is_replacing(spec, service.spec) for spec in specs)
 
-    # What to replace
-
-    def _side(self, task: Task) -> _Side:
-        if not self._is_outdated(task):
-            return _Side.CURRENT
-        if self._reconciler.stable is None or self._reconciler.is_unstable(task):
-            return _Side.NEITHER
-        return _Side.STABLE
-
-    def _due(self) -> Iterator[tuple[Slot, Task, bool]]:
-        """The slots to replace, in order, and whether each gets the current spec: those outside a canary do not."""
-        sides = {slot.key: self._side(task) for slot, task in self._slots}
-        chosen = {slot.key for slot, _ in self._slots if sides[slot.key] is _Side.CURRENT or self._was_tried(slot)}
-        missing = self._target() - len(chosen)
-
-        def order(item: tuple[Slot, Task]) -> tuple[bool, bool, bool, bool, SlotKey]:
-            slot, task = item
-            is_stable = sides[slot.key] is _Side.STABLE
-            is_running = self._reconciler.is_running(task)
-            return (self._is_away(task), is_stable, is_running, slot.key not in self._down, slot.key)
-
-        for slot, task in sorted(self._slots, key=order):
-            if sides[slot.key] is _Side.CURRENT:
-                continue
-            if slot.key in chosen or missing > 0:
-                missing -= slot.key not in chosen
-                yield slot, task, True
-            elif sides[slot.key] is _Side.NEITHER:
-                yield slot, task, False
-
-    def _is_away(self, task: Task) -> bool:
-        """Whether it is a global service's task for a node that is down: the update does not wait for that node."""
-        return not task.slot and self._reconciler.txn.node_is_gone(task.node_id)
-
-    def _was_tried(self, slot: Slot) -> bool:
-        """Whether this update gave the slot the current spec, and the new task failed while the old one still runs."""
-        failed = (task for task in slot.tasks.values() if task.status.state in _FAILURES or task.status.unready)
-        return any(map(self._is_of_update, failed))
-
-    def _target(self) -> int:
-        """How many slots are to get the current spec."""
-        total = len(self._slots)
-        return total if self._reconciler.stable is None else size_of(self._reconciler.service.canary.share, total)
-
-    def _is_busy(self, slot: Slot, task: Task) -> bool:
-        """Whether the slot's new task is not proven yet, or the delay after it has not passed."""
-        replaced = slot.tasks.get(task.replaces)
-        if replaced is None or self._is_away(task):
-            return False
-        if task.falls_back:
-            return False
-        if not self._is_update_step(replaced, task):
-            return self._is_in_earlier_delay(slot)
-        if is_wanted(replaced) and (task.turn or not self._may_stop([replaced])):
-            return True
-        if is_live(task) and not was_proven(task) and not self._is_failure(task):
-            return True
-        delay_ends_ns = max(ns(task.status.timestamp), proven_since_ns(task)) + duration_ns(self._config.delay)
-        return self._reconciler.must_wait(delay_ends_ns)
-
-    def _is_in_earlier_delay(self, slot: Slot) -> bool:
-        """Say whether the delay still runs that began with the slot's first new task. A crash does not shorten it."""
-        if not (delay_ns := duration_ns(self._config.delay)):
-            return False
-        updated = filter(self._is_of_update, slot.history())
-        starts_ns = [proven_since_ns(task) for task in updated if was_proven(task)]
-        return bool(starts_ns) and self._reconciler.must_wait(min(starts_ns) + delay_ns)
-
-    def _is_update_step(self, old: Task, new: Task) -> bool:
-        """Whether the update made one task replace the other, rather than a failure or a move."""
-        return self._side(new) is not _Side.NEITHER and self._side(new) is not self._side(old)
+    # Replacing one slot
 
     def _replace(self, slot: Slot, task: Task, *, is_update: bool, is_broken: bool) -> bool:
         """Replace the task, unless earlier replacements failed too recently or too often. Return whether it did."""
@@ -380,8 +242,10 @@ class Update:
 
         With a parallelism of 0 it changes one at a time: "all at once" does not mean to run none.
         """
-        pairs = [(slot, new, old) for slot, new in self._slots if (old := slot.tasks.get(new.replaces)) is not None]
-        pairs = [(slot, new, old) for slot, new, old in pairs if self._is_update_step(old, new)]
+        pairs = [
+            (slot, new, old) for slot, new in self._slots.filled if (old := slot.tasks.get(new.replaces)) is not None
+        ]
+        pairs = [(slot, new, old) for slot, new, old in pairs if self._slots.is_update_step(old, new)]
         stopping = sum(
             (bool(new.turn) or not is_wanted(old)) and is_live(new) and not was_proven(new) for _, new, old in pairs
         )
@@ -392,44 +256,27 @@ class Update:
                 continue
             txn = self._reconciler.txn
             if (waits_for_node(new) or needs_address_of(txn, new, old)) and fits_without(txn, new, old):
-                if not self._may_stop([old]):
+                if not self._slots.may_stop([old]):
                     continue
                 place = f"slot {new.slot}" if new.slot else f"node {node_name(txn.nodes[new.node_id])}"
                 message = (
                     f"update in progress; {place} stops first, because its new task does not fit next to the old one"
                 )
                 self._set_status(self._status.state, f"{message}: {new.status.err}", continues=True)
-                is_update = self._side(new) is _Side.CURRENT
+                is_update = self._slots.side(new) is Side.CURRENT
                 self._add_successor(slot, new, UpdateConfig.ORDER_STOP_FIRST, is_update=is_update)
                 changed += 1
         return changed > 0
 
     # The disruption budget
 
-    def _may_stop(self, tasks: list[Task]) -> bool:
-        return self._status.ignores_budget or not blocked(self._reconciler.txn, tasks)
-
     def _spend_budget(self, tasks: list[Task]) -> bool:
         """Say whether the tasks may stop. A refusal holds for all ready tasks, as each question reads all slots."""
         if self._is_budget_spent and all(map(self._reconciler.txn.is_ready, tasks)):
             return False
-        may_stop = self._may_stop(tasks)
+        may_stop = self._slots.may_stop(tasks)
         self._is_budget_spent |= not may_stop
         return may_stop
-
-    def _passed_over(self) -> set[SlotKey]:
-        """Return the slots that a forced update does not wait for: they were down by then, or had no node."""
-        if not self._status.ignores_budget:
-            return set()
-        forced_ns = ns(self._status.resumed_at)
-
-        def was_down(slot: Slot, task: Task) -> bool:
-            old = slot.tasks.get(task.replaces, task)
-            has_served_since = task.turn and (is_live(old) or ns(old.status.timestamp) >= forced_ns)
-            was_stopped = created_ns(task) < forced_ns and not has_served_since
-            return was_stopped or not old.node_id or self._reconciler.txn.node_is_gone(old.node_id)
-
-        return {slot.key for slot, task in self._slots if was_down(slot, task)}
 
     def _note_budget(self) -> None:
         reconciler = self._reconciler
@@ -443,25 +290,25 @@ class Update:
     def _why_blocked(self) -> str:
         """Return why the next task may not stop. A short wait for a task that starts is only the usual pace."""
         txn = self._reconciler.txn
-        for slot, task in self._slots:
+        for slot, task in self._slots.filled:
             if slot.newest() is not task:  # replaced just now
                 return ""
-            if slot.tasks.get(task.replaces, task).status.state in _FAILURES:  # each try of a crash loop is new
+            if slot.tasks.get(task.replaces, task).status.state in FAILURES:  # each try of a crash loop is new
                 continue
             if task.status.state == TASK_STATE_READY and outgoing_task(txn, task) is not None:
                 continue
             is_on_its_way = is_live(task) and not was_proven(task) and not task.status.waiting_for
             if is_on_its_way and self._reconciler.must_wait(created_ns(task) + _USUAL_START_NS):
                 return ""
-        outlasting = [old for slot, _ in self._slots for old in slot.wanted()[:-1]]
-        due = [task for _, task, _ in self._due()]
+        outlasting = [old for slot, _ in self._slots.filled for old in slot.wanted()[:-1]]
+        due = [task for _, task, _ in self._slots.due()]
         serving = list(filter(txn.is_ready, outlasting + due))
         return str(blocked(txn, serving[:1]) or "")
 
     # Failures
 
     def _is_stopped_by_failures(self) -> bool:
-        failed, target = list(self._last_failures()), self._target()
+        failed, target = list(self._slots.last_failures()), self._slots.target()
         if not failed or len(failed) / target <= self._config.max_failure_ratio:
             return False
         action = self._config.failure_action
@@ -483,13 +330,6 @@ class Update:
             self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
         return True
 
-    def _last_failures(self) -> Iterator[Task]:
-        """The last failed task of each slot that counts as a failure of this update."""
-        for slot, _ in self._slots:
-            failed = [t for t in slot.tasks.values() if self._is_failure(t)]
-            if failed:
-                yield max(failed, key=lambda t: ns(t.status.timestamp))
-
     def _roll_back(self, reason: str) -> None:
         """Restore the spec from before the update. The tasks follow once that is committed and has its version."""
         new = copy_of(self._reconciler.service)
@@ -503,7 +343,11 @@ class Update:
 
     def _complete_after_monitoring(self) -> None:
         """Complete the update once all new tasks have run for the monitoring period. A canary then waits."""
-        updated = [task for _, task in self._slots if self._side(task) is _Side.CURRENT and not self._is_away(task)]
+        updated = [
+            task
+            for _, task in self._slots.filled
+            if self._slots.side(task) is Side.CURRENT and not self._slots.is_away(task)
+        ]
         if any(is_live(task) and not (is_proven(task) or is_overdue(task)) for task in updated):
             return
         started_ns = ns(self._status.started_at)
@@ -513,7 +357,7 @@ class Update:
         service, stable = self._reconciler.service, self._reconciler.stable
         if stable is not None and is_replacing(stable.spec, service.spec):
             version = service.spec_version.index
-            message = f"canary: {len(updated)} of {len(self._slots)} on version {version}, waiting for promote"
+            message = f"canary: {len(updated)} of {len(self._slots.filled)} on version {version}, waiting for promote"
             if (self._status.state, self._status.message) != (UpdateStatus.STATE_CANARY, message):
                 self._set_status(UpdateStatus.STATE_CANARY, message, continues=True)
         elif self._status.state == UpdateStatus.STATE_ROLLBACK_STARTED:

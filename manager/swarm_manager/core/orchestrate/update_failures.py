@@ -56,7 +56,7 @@ def error_of(task: Task) -> str:
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
     """Return what the slot takes again if an update to this spec fails there; None if nothing has worked in it."""
     service, old = reconciler.service, slot.wanted()[0]
-    if not _allows_fallback(service) or _is_one_shot(reconciler.txn, service):
+    if not (reconciler.knows_turns_and_proofs and _allows_fallback(service)) or _is_one_shot(reconciler.txn, service):
         return None
     data = common_data(written_data(spec), written_data(old.spec)) or ""
     if earlier := fallback_revision(reconciler.txn, service, old):  # an update before this one did not finish

@@ -9,6 +9,7 @@ from typing import Any
 
 from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
+from swarm_api.spec.networks import uses_host_network
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_left, is_wanted
 from swarm_api.types_pb2 import (
@@ -54,6 +55,8 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     groups: dict[tuple[str, int, int, str], list[Task]] = {}
     for waiting in sorted(tasks, key=lambda task: not task.turn):  # no other may take an outgoing task's room
         task, alone = (without_deleted_volumes(txn, waiting), waiting.id) if inherits(waiting) else (waiting, "")
+        if task.turn and task.spec.placement.max_replicas:  # only its own outgoing task makes room for it
+            alone = task.id
         slot = task.slot if _has_own_data(txn, task) else 0
         groups.setdefault((task.service_id, task.spec_version.index, slot, alone), []).append(task)
     if not groups:
@@ -68,10 +71,10 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
 def _place_in_advance(txn: PlanningTransaction, task: Task) -> list[Task]:
     """Give a task that found no node the room of the task that will stop for it."""
     old = None if is_assigned(task) else outgoing_task(txn, task)
-    if old is None or not fits_without(txn, task, old):
+    if old is None:
         return []
     placer = _Placer(txn)
-    placer.place_on(old.node_id, task)
+    placer.place_instead_of(old, task)
     return placer.assigned
 
 
@@ -79,6 +82,12 @@ def outgoing_task(view: View, task: Task) -> Task | None:
     """Return the task that runs on while this one waits for its turn (orchestrate/turns.py)."""
     old = view.tasks.get(task.replaces) if task.turn and task.desired_state < TASK_STATE_RUNNING else None
     return old if old is not None and is_wanted(old) else None
+
+
+def waiting_successor(view: View, task: Task) -> Task | None:
+    """Return the task that waits for its turn while this one runs on."""
+    fellows = view.tasks_of_service(task.service_id).values()
+    return next((new for new in fellows if new.replaces == task.id and outgoing_task(view, new) is not None), None)
 
 
 def _has_own_data(view: View, task: Task) -> bool:
@@ -150,9 +159,12 @@ class _Placer:
                 self._place_free(free, filters, demand, strategy)
         self._finish_group(first)
 
-    def place_on(self, node_id: str, task: Task) -> None:
-        """Assign the task to this node, without asking the filters."""
-        if (info := self._info(node_id)) is not None:
+    def place_instead_of(self, old: Task, task: Task) -> None:
+        """Assign the task to the node of the old one, if it fits there once that has ended."""
+        info = self._info(old.node_id)
+        if info is None or (info.facts.refusal and self._home_over_reboot(task) is None):
+            return
+        if _has_room_without(self._txn, task, old):
             self._assign(task, info, demand_of(task))
             self._finish_group(task)
 
@@ -312,17 +324,22 @@ def waits_for_node(task: Task) -> bool:
     return task.status.state < TASK_STATE_ASSIGNED and waiting_for(task.status) == TaskStatus.WAITING_FOR_NODE
 
 
-def fits_without(view: View, task: Task, other: Task, *further: Task) -> bool:
-    """Whether the node of the other task could take the task if that one and the `further` ones had ended."""
+def fits_without(view: View, task: Task, other: Task) -> bool:
+    """Whether the node of the other task could take the task if that one had ended."""
     facts = view.facts.get(other.node_id)
-    if facts is None or facts.refusal or not (is_live(other) and is_assigned(other)):
-        return False
-    if task.node_id not in ("", other.node_id):
+    return facts is not None and not facts.refusal and _has_room_without(view, task, other)
+
+
+def _has_room_without(view: View, task: Task, other: Task) -> bool:
+    if not (is_live(other) and is_assigned(other)) or task.node_id not in ("", other.node_id):
         return False
     without = Transaction(view)
-    for ended in map(copy_of, (other, *further)):
-        ended.status.state = TASK_STATE_SHUTDOWN
-        without.put(OBJECT_KIND_TASK, ended)
+    ended = copy_of(other)
+    ended.status.state = TASK_STATE_SHUTDOWN
+    without.put(OBJECT_KIND_TASK, ended)
+    facts = view.facts[other.node_id]
+    if uses_host_network(other.spec):  # the node cannot tell its ports from those of other programs
+        facts = facts._replace(listening=frozenset())
     info = NodeInfo(other.node_id, facts, without.load_of(other.node_id))
     siblings = without.tasks_of_service(task.service_id).values()
     info.of_service = sum(
