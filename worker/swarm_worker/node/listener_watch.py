@@ -63,7 +63,7 @@ class _Watched:
     history: PortHistory = field(default_factory=PortHistory)
     state: int = 0
     changed_s: float = 0.0  # its state or its listeners
-    news_s: float = 0.0  # its state or its report, which cannot change for ever
+    news_s: float = 0.0  # its state or its report, which cannot change without limit
     due_s: float = 0.0
     unreadable_since_s: float | None = None
     listeners: list[Listener] | None = None
