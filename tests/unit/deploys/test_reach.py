@@ -6,7 +6,9 @@ from contextlib import closing
 import pytest
 from swarm_api.control_pb2 import RemoveStackRequest, RollbackStackRequest, UpdateServiceRequest
 from swarm_api.kinds import NETWORK
+from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_manager.control.references import users_of
+from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
 
@@ -218,6 +220,16 @@ def test_a_slot_falls_back_to_its_network_names_port_and_files(stack):
     assert len(stack.service("s_web").endpoint.virtual_ips) == 1
 
 
+def test_a_task_in_the_hosts_network_serves_until_the_release_without_it_starts(stack):
+    cluster = copy_of(stack.snapshot.cluster)
+    cluster.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED
+    stack.put(cluster)
+    stack.up({"web": app("old:81", "a.test:81", network_mode="host")})
+    stack.up(blocked(web=app("new:80", "a.test")))
+    (status,) = route_statuses(stack.snapshot, stack.now_ns)
+    assert [target.address for target in status.targets if target.serving] == ["192.168.0.1:81"]
+
+
 def subnet(name, cidr="10.77.0.0/24"):
     return {"networks": {name: {"ipam": {"config": [{"subnet": cidr}]}}}}
 
@@ -227,7 +239,7 @@ NEEDS = {
     "volume": ({"volumes": ["data:/data"]}, {"volumes": {"data": {}}}),
     "room": ({"deploy": {"resources": {"reservations": {"memory": "5g"}}}}, {}),
     "address": ({"networks": {"default": {"ipv4_address": "10.77.0.9"}}}, subnet("default")),
-    "free addresses": ({"scale": 4}, subnet("default", "10.77.0.0/28")),
+    "free addresses": ({"scale": 6}, subnet("default", "10.77.0.0/28")),
     "name": ({"networks": {"default": {"aliases": ["web"]}}}, {}),
 }
 

@@ -32,6 +32,7 @@ _WITHHELD = {
     "TaskSpec": ("log_driver",),
     "Standalone": ("client_data",),
     "ServiceSpec": ("routes", "backups"),
+    "Retiring": ("routes",),
     "ClusterEvent": ("reason", "message"),
     "TaskStatus": ("err",),
     "UpdateStatus": ("message",),

@@ -4,6 +4,7 @@ from swarm_api.spec.networks import uses_host_network
 from swarm_api.specs_pb2 import PrivilegePolicy
 
 from swarm_manager.core.port_ledger import cluster_ports
+from swarm_manager.core.releases import lingering_specs
 from swarm_manager.core.routes.declared import EffectiveRoute
 from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.state.policies import policy_of
@@ -14,6 +15,17 @@ def leads_to_nodes(view: View, route: EffectiveRoute) -> bool:
     """Return whether the route sends requests to a service in the host's network."""
     service = view.route_services.get(route.service_id)
     return service is not None and uses_host_network(service.spec.task) and not route.route.HasField("redirect")
+
+
+def may_reach_nodes(view: View, route: EffectiveRoute) -> bool:
+    """Return whether tasks in the host's network may get the route's requests, also those of an earlier release."""
+    service = view.route_services.get(route.service_id)
+    if service is None or route.closed or route.route.HasField("redirect"):
+        return False
+    if not any(uses_host_network(spec.task) for spec in (service.spec, *lingering_specs(service))):
+        return False
+    policy, _ = policy_of(view.cluster, route.service)
+    return policy == PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED
 
 
 def reserved_ports(view: View) -> dict[str, str]:

@@ -15,7 +15,7 @@ from swarm_api.spec.task_template import container_fields
 from swarm_manager.core.releases import specs_of_tasks
 from swarm_manager.core.routes.declared import EffectiveRoute, declared
 from swarm_manager.core.routes.held_guards import place_of
-from swarm_manager.core.routes.host_network import leads_to_nodes, reserved_ports
+from swarm_manager.core.routes.host_network import may_reach_nodes, reserved_ports
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.table import WEB_ROUTE, RouteTable, route_table
 from swarm_manager.core.state.derived import TasksOf
@@ -61,16 +61,21 @@ def host_endpoints(view: View) -> dict[str, EndpointAssignment]:
     """Return the routed tasks in the host's network by id, each with the address of its node."""
     table = route_table(view)
     routes = _host_routes.get(
-        (table, view.route_services),
-        lambda: [route for route in table.routes.values() if not route.closed and leads_to_nodes(view, route)],
+        (table, view.route_services, view.cluster),
+        lambda: [route for route in table.routes.values() if may_reach_nodes(view, route)],
     )
     return _on_hosts.get((table, routes, view.tasks, view.nodes), lambda: _host_endpoints(view, routes))
 
 
 def _host_endpoints(view: View, routes: list[EffectiveRoute]) -> dict[str, EndpointAssignment]:
     # A task may have another port than its route: that of its image, or one from before an update.
-    own_ports = (item for route in routes for item in special_targets(view).get(route.id, USUAL).ports.items())
-    left_out = {task_id for task_id, port in own_ports if f"tcp/{port}" in reserved_ports(view)}
+    special, reserved = special_targets(view), reserved_ports(view)
+    left_out = {
+        task_id
+        for route in routes
+        for task_id in view.tasks_of_service(route.service_id)
+        if f"tcp/{special.get(route.id, USUAL).ports.get(task_id, route.route.port)}" in reserved
+    }
     tasks = (task for route in routes for task in view.tasks_of_service(route.service_id).values())
     return {
         task.id: EndpointAssignment(
