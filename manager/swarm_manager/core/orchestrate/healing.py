@@ -29,7 +29,7 @@ from swarm_manager.core.orchestrate.spec_changes import monitor_ns
 from swarm_manager.core.orchestrate.turns import can_take_over, claim_for_start, withdraw_outdated_successor
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_live, is_proven, was_proven
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -156,6 +156,8 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
     if successor is None or not is_live(successor) or (old := outgoing_task(txn, successor)) is None:
         return
     is_move, stay = successor.turn == Task.TURN_OF_MOVE, rules.verdict(txn, old)
+    if stay is Stay.MAY_STAY and successor.evades_network_fault and is_assigned(old):
+        stay = Stay.MUST_LEAVE  # `should_move` asks for no move while one is under way
     if rules.verdict(txn, successor) is Stay.LOST or (is_move and stay is Stay.MAY_STAY):
         reconciler.set_desired(slot, successor, TASK_STATE_SHUTDOWN)
     elif stay is Stay.MUST_LEAVE and not eviction_blocked(txn, old):
