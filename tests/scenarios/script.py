@@ -324,7 +324,6 @@ _FIELDS: dict[str, tuple[str, Callable[[str], object]]] = {
     "parallelism": ("update.parallelism", int),
     "delay": ("update.delay.seconds", int),
     "monitor": ("update.monitor.seconds", int),
-    "on_failure": ("update.failure_action", partial(from_label, UpdateConfig.FailureAction)),
     "max_failure_ratio": ("update.max_failure_ratio", float),
     "max_concurrent": ("replicated_job.max_concurrent", int),
     "schedule": ("schedule.expression", lambda text: text.replace("_", " ")),
@@ -344,6 +343,12 @@ def _replicas(spec: ServiceSpec, value: str) -> None:
 
 def _force(spec: ServiceSpec, value: str) -> None:
     spec.task.force_update += int(value)
+
+
+def _on_failure(spec: ServiceSpec, value: str) -> None:
+    spec.update.failure_action = from_label(UpdateConfig.FailureAction, value)
+    if value == "pause":
+        spec.update.only_pauses = True
 
 
 def _update_canary(spec: ServiceSpec, value: str) -> None:
@@ -412,6 +417,7 @@ def _labels(spec: ServiceSpec, value: str) -> None:
 _OPTIONS: dict[str, Callable[[ServiceSpec, str], None]] = {
     "replicas": _replicas,
     "force": _force,
+    "on_failure": _on_failure,
     "update_canary": _update_canary,
     "networks": _networks,
     "publish": _publish,
