@@ -20,7 +20,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import NODE, SERVICE, TASK
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
@@ -36,6 +36,7 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_logins import with_login
 from swarm_manager.control.service_updates import (
+    accepting_rollback,
     past_budget,
     paused,
     promoted,
@@ -43,6 +44,7 @@ from swarm_manager.control.service_updates import (
     restarted,
     restarted_task,
     resumed,
+    retried_if_corrected,
     rolled_back,
     with_grace,
     with_spec,
@@ -50,6 +52,7 @@ from swarm_manager.control.service_updates import (
 from swarm_manager.control.writes import write
 from swarm_manager.core.orchestrate.budget import charged
 from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.schedule.pipeline import waiting_successor
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, RefusedError, VersionConflictError
@@ -134,10 +137,12 @@ class ServiceRpcs(PreparingServicer):
                 changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service, is_rollback=True))
                 changes.is_rollback = True
                 if changed.spec == service.spec:
-                    return UpdateServiceResponse(service=service)
+                    changed = service
             else:
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
+                changed = retried_if_corrected(snapshot, service, changed, at)
+            changed = accepting_rollback(snapshot, changed)
             changes.mounts = prepared.mount_terms(needs_consent=needs_consent(request))
             warnings = [*prepared.warnings, *backup_warnings(snapshot, changed.spec)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
@@ -176,6 +181,9 @@ def _restart_tasks(
     for task_id in request.task_ids:
         task = find(snapshot, TASK, task_id)
         stopping[task.id] = restarted_task(service, task)
+        if (successor := waiting_successor(snapshot, task)) is not None:  # it may be unable to start
+            stopping[successor.id] = restarted_task(service, successor)
+            stopping[successor.id].turn = Task.TURN_MISSED
         if task.stands_in and (old := snapshot.tasks.get(task.replaces)) is not None and is_wanted(old):
             stopping[old.id] = restarted_task(service, old)  # or it would run on when its node returns
     running = [snapshot.tasks[task_id] for task_id in stopping]
