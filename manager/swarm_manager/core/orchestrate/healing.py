@@ -97,16 +97,23 @@ def replace(
         reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
         old = wanted[-2]
     if order == UpdateConfig.ORDER_STOP_FIRST:
-        if turn and reconciler.knows_turns_and_proofs and _is_under_way(reconciler.txn, old):
+        if turn and reconciler.knows_turns_and_proofs and _is_under_way(reconciler, slot, old):
             return reconciler.create(slot, replaces=old, is_update=is_update, turn=turn)
         old = reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     return reconciler.create(slot, replaces=old, is_update=is_update)
 
 
-def _is_under_way(view: View, task: Task) -> bool:
-    """Say whether the task works, or may be about to."""
-    has_ended = not is_live(task) or task.status.container.exited
-    return has_started(task) and not (has_ended or view.node_is_gone(task.node_id))
+def _is_under_way(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool:
+    """Say whether the task works, or may be about to: it has started, or restarts a release that has worked."""
+    is_lost = is_assigned(task) and reconciler.txn.node_is_gone(task.node_id)
+    if is_lost or not is_live(task) or task.status.container.exited or task.status.waiting_for:
+        return False
+    if has_started(task) or task.falls_back:
+        return True
+    before = slot.tasks.get(task.replaces)
+    if before is None or before.status.state == TASK_STATE_COMPLETE or reconciler.txn.node_is_gone(before.node_id):
+        return False
+    return was_proven(before) and reconciler.is_held(task) and not reconciler.differs_from(task)(before)
 
 
 def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:

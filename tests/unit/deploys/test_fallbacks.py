@@ -1,0 +1,51 @@
+"""A slot whose update has failed takes its old release again, unless the new one has run on its data."""
+
+import pytest
+from swarm_api.types_pb2 import TASK_STATE_FAILED
+from swarm_manager.core.state.status import merge_reports
+
+from tests.unit.deploys.staged import Staged
+
+
+@pytest.mark.parametrize("setting", ["restart=any", "restart=none", "mode=global"])
+def test_the_old_release_returns_and_a_resume_tries_again(setting):
+    stage = Staged(f"nodes n1; broken app:2; create web {setting}; run 1; update web image=app:2; run 10")
+    assert stage.images() == ["app:1"]
+    assert stage.update_message().startswith("update paused")
+    stage.play("broken app:2 ok; resume-update web; run 10")
+    assert stage.images() == ["app:2"]
+    assert stage.update_message() == "update completed"
+
+
+@pytest.mark.parametrize("committed", range(1, 3))
+def test_a_new_leader_finishes_the_fallback(committed):
+    stage = Staged("nodes n1; create web; run 1; update web image=app:2; run 1; broken app:2; end web.1")
+    stage.cluster.plan_and_die(committed)
+    stage.play("run 10")
+    assert stage.images() == ["app:1"]
+
+
+def test_old_code_does_not_get_data_on_which_the_new_release_has_run():
+    stage = Staged("nodes n1; create web volume=data; run 1; update web image=app:2; run 1")
+    stage.play("broken app:2; end web.1; run 10")
+    assert stage.images() == []
+    assert "the new version has run on" in stage.update_message()
+
+
+@pytest.mark.parametrize(("exit_code", "images"), [(0, ["app:1"]), (1, [])], ids=["refused", "crashed"])
+def test_a_command_that_the_engine_refuses_has_not_touched_the_data(exit_code, images):
+    stage = Staged("nodes n1; stuck app:2; create web volume=data; run 1; update web image=app:2; run 1")
+    cluster = stage.cluster
+    (new,) = cluster.wanted("web")
+    report = cluster.workers["n1"].end(new.id, TASK_STATE_FAILED)
+    report.status.container.container_id = "c1"
+    report.status.container.exit_code = exit_code
+    cluster.commit(merge_reports(cluster.snapshot, "n1", [report], cluster.now))
+    stage.play("run 10")
+    assert stage.images() == images
+
+
+def test_a_stop_and_a_start_bring_no_old_code_to_the_data_of_a_starting_task():
+    stage = Staged("nodes n1; stuck app:2; create web volume=data; run 1; update web image=app:2; run 1")
+    stage.play("pause-update web; run; update web replicas=0; run 1; update web replicas=1; run 1")
+    assert [task.spec.container.image for task in stage.cluster.wanted("web")] == ["app:2"]
