@@ -101,7 +101,10 @@ class Host:
     def assign(self, tasks: dict[str, Task], *, confirmed: bool = True) -> None:
         self._generation += 1
         self._post(events.TasksAssigned(tasks, self._generation, confirmed, self.files, repeat=confirmed))
-        self._post(events.NetworksApplied(self._generation, frozenset()))
+        self._post(events.NetworksApplied(self._generation, self.ready_networks()))
+
+    def ready_networks(self) -> frozenset[str]:
+        return frozenset()
 
     def running(self) -> list[Process]:
         return [process for process in self.processes.values() if process.runs]
@@ -164,6 +167,10 @@ class Host:
                 case effects.KillProcesses(_, container_id):
                     if (process := self.processes.get(container_id)) and process.runs:
                         self._exit(process)
+                case effects.AwaitNodes(task_id):
+                    self._answers.append(events.NodesKnow(task_id))
+                case effects.StartTimer(task_id, number=number, after_other_nodes=True):
+                    self._answers.append(events.TimerFired(task_id, number))
                 case effects.StartTimer():
                     pass  # every process ends within its grace period
                 case _:

@@ -55,8 +55,10 @@ _FAULTS = frozenset({"crash", "drain", "activate", "cut", "heal", "reboot", "fai
 
 
 class ReleaseRun(Run):
+    new_world = ReleaseWorld
+
     def __init__(self, loop):
-        self.world = ReleaseWorld()
+        self.world = self.new_world()
         self._manager = Manager(self.world, loop)
         self.world.leader_work = self._judge_revisions
         self._judged_at = None
@@ -192,18 +194,20 @@ class ReleaseRun(Run):
     def _specs(self, release):
         mode, strategy, migration, extra = self._settings
         after_migration = {"depends": "s_migrate:completed"}
-        web = _spec("web", release, "global" if mode == "global" else "replicated", parallelism="1", **after_migration)
+        web = spec_of(
+            "web", release, "global" if mode == "global" else "replicated", parallelism="1", **after_migration
+        )
         apply_options(web, dict([strategy.split("=")]) | ({} if mode == "global" else {"replicas": mode}))
         web.task.container.secrets.add(secret_name="s_key").target.name = "key"
         kind = "replicated_job" if migration == "job" else "replicated"
-        migrate = _spec("migrate", release, kind, replicas="1", restart="none", depends="s_db:healthy")
+        migrate = spec_of("migrate", release, kind, replicas="1", restart="none", depends="s_db:healthy")
         if migration == "rolls-back":
             apply_options(migrate, {"on_failure": "rollback"})
-        report = _spec("report", release, "replicated_job", replicas="1", schedule="*_*_*_*_*", **after_migration)
-        return [_spec("db", "15", "replicated", replicas="1"), migrate, web, *([report] if extra == "report" else [])]
+        report = spec_of("report", release, "replicated_job", replicas="1", schedule="*_*_*_*_*", **after_migration)
+        return [spec_of("db", "15", "replicated", replicas="1"), migrate, web, *([report] if extra == "report" else [])]
 
 
-def _spec(role, release, mode, **options):
+def spec_of(role, release, mode, **options):
     spec = ServiceSpec()
     spec.annotations.name = f"s_{role}"
     spec.task.container.image = f"{role}:{release}"

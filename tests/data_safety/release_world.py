@@ -4,7 +4,7 @@ from dataclasses import replace
 from functools import partial
 
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_worker.core import effects, events
 
@@ -82,8 +82,12 @@ class ReleaseWorld(World):
         before = self.snapshot
         outcome = super().submit(entry)
         for change in entry.changes:
-            if change.object.HasField("task") and change.id not in before.tasks:
-                self._check_stop(before, change.object.task)
+            task = change.object.task
+            if change.object.HasField("task") and not is_wanted(task):
+                fellows = self.snapshot.tasks_of_service(task.service_id).values()
+                for new in filter(is_wanted, fellows):
+                    if new.replaces == task.id:
+                        self._check_stop(before, new)
         return outcome
 
     def _is_idle(self):
@@ -104,6 +108,8 @@ class ReleaseWorld(World):
             return
         follows_crash = old.replaces in before.tasks and before.tasks[old.replaces].status.state == TASK_STATE_FAILED
         if follows_crash or not new.slot or self.snapshot.tasks[old.id].desired_state != TASK_STATE_SHUTDOWN:
+            return
+        if _serves(before, new) or before.nodes[old.node_id].spec.availability == NODE_AVAILABILITY_DRAIN:
             return
         had = {
             task.slot for task in before.tasks_of_service(new.service_id).values() if task.replaces and is_wanted(task)

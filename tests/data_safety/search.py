@@ -2,6 +2,7 @@
 
 scripts/soak data --seeds 5000
 scripts/soak data --releases --seeds 1000
+scripts/soak data --plain --seeds 1000
 scripts/soak data --backups --seeds 1000
 scripts/soak data --containers --seeds 1000
 scripts/soak data --budgets --seeds 1000
@@ -64,6 +65,7 @@ def generate(
     length: int = 12,
     *,
     releases: bool = False,
+    plain: bool = False,
     backups: bool = False,
     containers: bool = False,
     budgets: bool = False,
@@ -72,11 +74,12 @@ def generate(
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
     first, episodes, choices = "deploy db {volume} {mode} {option}", _EPISODES, _WORDS
-    if releases or backups or containers or budgets or replicas:
+    if releases or plain or backups or containers or budgets or replicas:
         theme = container_run if containers else backup_run
         theme = replica_run if replicas else theme
         theme = budget_run if budgets else theme
         theme = _releases() if releases else theme
+        theme = _releases("plain_run") if plain else theme
         first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
     kinds = random.sample(episodes, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
@@ -91,6 +94,8 @@ def kind_of(steps: list[Step]) -> type[Run]:
     first = steps[0].command.split()[0] if steps else ""
     if first == "begin":
         return _releases().ReleaseRun
+    if first == "plain":
+        return _releases("plain_run").PlainRun
     if first == "replicate":
         return replica_run.ReplicaRun
     if first == "members":
@@ -100,9 +105,9 @@ def kind_of(steps: list[Step]) -> type[Run]:
     return backup_run.BackupRun if first == "set-up" else Run
 
 
-def _releases() -> Any:
+def _releases(module: str = "release_run") -> Any:
     """It is imported late, so that the other searches also run against release 0.3."""
-    return import_module("tests.data_safety.release_run")
+    return import_module(f"tests.data_safety.{module}")
 
 
 def failure_of(steps: list[Step], seed: int) -> Exception | None:
@@ -145,6 +150,7 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=5000, help="how many to try")
     parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
     parser.add_argument("--releases", action="store_true", help="bad releases, migrations and rollbacks")
+    parser.add_argument("--plain", action="store_true", help="releases of a site without health checks and settings")
     parser.add_argument("--backups", action="store_true", help="backups, restores, and lost nodes and clusters")
     parser.add_argument("--containers", action="store_true", help="containers of Docker's API that bind folders")
     parser.add_argument("--replicas", action="store_true", help="replicas that start empty when their node is lost")
@@ -160,6 +166,7 @@ def main() -> int:
             seed,
             args.length,
             releases=args.releases,
+            plain=args.plain,
             backups=args.backups,
             containers=args.containers,
             budgets=args.budgets,
