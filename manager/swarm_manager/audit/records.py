@@ -38,7 +38,7 @@ _MAX_TEXT = 200
 #: Fields of an object that follow from its spec, or are what its nodes report.
 _DERIVED = frozenset({
     "id", "meta", "status", "description", "certificate_ends", "endpoint", "spec_version", "spec_changed_by",
-    "previous_spec", "history", "job_iteration", "schedule_status", "rollout", "deployed_version",
+    "previous_spec", "history", "job_iteration", "schedule_status", "rollout", "retiring", "deployed_version",
 })  # fmt: skip
 
 #: A value as the log's JSON has it.
@@ -134,7 +134,8 @@ def _object(change: Change, view: View) -> str:
     old = view.get(kind.number, change.id)
     new: Stored | None = old if change.delete else getattr(change.object, kind.noun)
     name = "" if new is None else shown_name(new)
-    if new is None or change.delete or is_removed(new):
+    is_pruned = change.object.service.retiring.pruned and not view.services[change.id].retiring.pruned
+    if new is None or change.delete or is_removed(new) or is_pruned:
         verb, changed = "remove", []
     else:
         verb, changed = "create" if old is None else "update", _changed(old, new)

@@ -72,7 +72,7 @@ def routes_to_keep(
     for route, host in lost:
         heirs = {rival.service_id for rival in by_place[_place(host, route.route)]}
         may_stay = route.service_id in keepers and (adds or route.is_kept)
-        if may_stay and (kept := _guarded_anew(route, host, before, after)) is not None:
+        if may_stay and (kept := _as_kept(route, host, before, after)) is not None:
             candidates.append((route.service_id, host, kept, heirs))
         elif may_stay or _restricts(route):  # a wider route would get its requests, without the guard
             unsafe_hosts.add(host)
@@ -100,7 +100,7 @@ def _kept_by(service: Service) -> Iterator[EffectiveRoute]:
         )
 
 
-def _guarded_anew(
+def _as_kept(
     old: EffectiveRoute, host: str, before: Collection[EffectiveRoute], after: Collection[EffectiveRoute]
 ) -> Retiring.KeptRoute | None:
     """Return the route with the guards that the write puts on it; None if they are for only some of its requests."""
