@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.overview_pb2 import Repair
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.overview.problems import shown_problems
 from swarm_manager.core.state.objects import copy_of
@@ -56,6 +56,7 @@ def test_a_paused_update_goes_back_or_on(cluster, swarm):
 
 
 def test_a_failed_migration_is_offered_to_run_again_only_if_it_can(cluster, swarm):
+    cluster.end_image("app:1", TASK_STATE_COMPLETE)
     cluster.end_image("app:2", TASK_STATE_FAILED)
     swarm("service", "create", "-d", "--name", "migrate", "--restart-condition", "none", "app:1")
     cluster.run(30)

@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.verdict import ADD_TARGET, CHECK_FAILED, DOUBTFUL, RESTORE_FAILED
+from swarm_manager.core.orchestrate.spec_changes import last_usable_spec
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.overview.outages import OF_CRASHES
 from swarm_manager.core.overview.problems import Finding
@@ -144,7 +145,7 @@ def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterat
     is_change_to_blame = problem.kind == "planning" or service.update_status.state == UpdateStatus.STATE_PAUSED
     if back := way_back(view, service):  # a service that went back alone might not fit the rest of its stack
         yield _for(back.target, Repair.ACTION_ROLL_BACK_STACK)
-    elif is_change_to_blame and service.HasField("previous_spec"):
+    elif is_change_to_blame and last_usable_spec(service) is not None:
         yield _for(name, Repair.ACTION_ROLL_BACK_SERVICE)
     # An update that waits for its migration is shown as paused too, but cannot be resumed.
     is_paused = service.update_status.state in (UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED)
