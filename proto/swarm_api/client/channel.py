@@ -315,7 +315,7 @@ class ManagerConnection:
 
     def close(self) -> None:
         """Close all channels; the connection may be used again."""
-        for channel in self._channels.values():
+        for channel in list(self._channels.values()):  # the thread of a stream that breaks removes its channel
             channel.close()
         self._channels.clear()
         self._stubs.clear()

@@ -270,3 +270,20 @@ def test_of_a_read_nothing_is_in_doubt(start: Start, endpoints: Endpoints) -> No
 def test_without_any_address_nothing_is_tried() -> None:
     with pytest.raises(errors.NoManagerError, match="--manager"):
         ManagerConnection(())
+
+
+def test_a_stream_may_give_up_its_channel_while_the_connection_closes(
+    endpoints: Endpoints, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connection = ManagerConnection(endpoints(f"127.0.0.1:{free_port()}"))
+    channel = connection.channel(0)
+
+    def close_and_break_a_stream() -> None:
+        monkeypatch.delattr(channel, "close")
+        channel.close()
+        connection.failed(0)  # as the thread that reads the stream does
+
+    monkeypatch.setattr(channel, "close", close_and_break_a_stream)
+    connection.close()
+    assert connection.channel(0) is not channel
+    connection.close()
