@@ -13,13 +13,13 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from shlex import quote
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
-from swarm_api.compose.load import load
+from swarm_api.compose.load import Project, load
 from swarm_api.compose.validate import dependencies
 from swarm_api.naming import SERVICE_NAME_LABEL, name_in_stack
 from swarm_api.spec.networks import is_network
@@ -67,12 +67,7 @@ class Trial:
         self._swarm = Swarm(arena.hosts)
         self._project = load([str(file)], environ={})
         self._shorts = {name_in_stack(self._project.name, short): short for short in self._project.services}
-        self._one_shots = {
-            name
-            for service in self._project.services.values()
-            for name, options in dependencies(service).items()
-            if options.get("condition") == "service_completed_successfully"
-        }
+        self._one_shots = awaited_one_shots(self._project)
         request = convert(self._project, self._project.name).request
         self._external_volumes = request.external_volumes
         specs = {spec.annotations.name: spec for spec in request.services}
@@ -102,15 +97,11 @@ class Trial:
         )
 
     def _deploy(self, version: int) -> None:
-        lines = ["services:"]
+        services = {}
         for name, service in self._project.services.items():
             program = "'true'" if name in self._one_shots else f"httpd -f -p {PORT} -h /etc"
-            keys = dict.fromkeys(RESET, "!reset null") | {"image": IMAGE, "entrypoint": program, "user": "root"}
-            keys |= {"stop_signal": "SIGKILL", "environment": f"{{TRIAL: {version}}}"}
-            if service.get("healthcheck"):
-                keys["healthcheck"] = "!override {test: [CMD, 'true'], interval: 10s}"
-            lines += [f"  {name}:", *(f"    {key}: {value}" for key, value in keys.items())]
-        self._override.write_text("\n".join(lines))
+            services[name] = stand_in(service, program, version)
+        self._override.write_text(override_file(services))
         files = ("-c", self._file, "-c", self._override)
         self._swarm.cli(
             "stack", "deploy", *files, "--timeout", str(TIMEOUT_S), self._project.name, timeout_s=TIMEOUT_S + 60
@@ -171,6 +162,32 @@ class Trial:
         return [
             f"timeout 20 wget -Y off -q -O /dev/null http://{self._shorts[name]}:{PORT}/hostname" for name in reached
         ]
+
+
+def awaited_one_shots(project: Project) -> set[str]:
+    """Return the services whose completion others wait for."""
+    return {
+        name
+        for service in project.services.values()
+        for name, options in dependencies(service).items()
+        if options.get("condition") == "service_completed_successfully"
+    }
+
+
+def stand_in(service: Mapping[str, object], program: str, version: int) -> dict[str, str]:
+    """Return the keys that make a service run a program of busybox. The program and the values are YAML."""
+    keys = dict.fromkeys(RESET, "!reset null") | {"image": IMAGE, "entrypoint": program, "user": "root"}
+    keys |= {"stop_signal": "SIGKILL", "environment": f"{{TRIAL: {version}}}"}
+    if service.get("healthcheck"):
+        keys["healthcheck"] = "!override {test: [CMD, 'true'], interval: 10s}"
+    return keys
+
+
+def override_file(services: Mapping[str, Mapping[str, str]]) -> str:
+    lines = ["services:"]
+    for name, keys in services.items():
+        lines += [f"  {name}:", *(f"    {key}: {value}" for key, value in keys.items())]
+    return "\n".join(lines)
 
 
 def _volumes(spec: ServiceSpec) -> list[Mount]:
