@@ -41,6 +41,13 @@ def updated(cluster):
     return sorted(task.slot for task in cluster.wanted("db") if task.spec.container.image == "app:2")
 
 
+def prepare_successors(cluster):
+    """The next plan can stop the old tasks."""
+    cluster.plan_until_done()
+    while cluster.step_workers():
+        pass
+
+
 def member(cluster, slot):
     return next(task for task in cluster.wanted("db") if task.slot == slot)
 
@@ -49,8 +56,9 @@ def member(cluster, slot):
 def test_the_budget_limits_an_update_of_all_at_once(budget, at_once):
     cluster = members(budget)
     release(cluster)
+    prepare_successors(cluster)
     cluster.plan_until_done()
-    assert len(updated(cluster)) == at_once
+    assert len(cluster.running("db")) == 3 - at_once
     assert not cluster.service("db").update_status.blocked_by
     cluster.run(10)
     assert updated(cluster) == [1, 2, 3]
@@ -81,10 +89,9 @@ def test_an_update_replaces_what_is_down_and_then_says_why_it_waits(parallelism,
 def test_a_forced_update_still_waits_for_what_it_has_stopped_itself():
     cluster = members(parallelism=1)
     cluster.lose(member(cluster, 3).node_id)
-    spec = copy_of(cluster.service("db").spec)
-    spec.task.container.image = "app:2"
-    spec.task.resources.reservations.memory_bytes = 2**50
-    cluster.set_spec("db", spec)
+    for worker in cluster.workers.values():
+        worker.stuck.add("app:2")
+    release(cluster)
     cluster.run(10)
     cluster.put(past_budget(cluster.snapshot, cluster.service("db"), cluster.now))
     cluster.run(10)
@@ -107,6 +114,7 @@ def test_two_decisions_on_one_snapshot_conflict():
     release(cluster)
     cluster.run(1)
     cluster.now_ns += 60 * 10**9
+    prepare_successors(cluster)
     plan = planner.plan(cluster.snapshot, cluster.now, planner.ALL, iter(new_id, ""))
     stopping = copy_of(member(cluster, 3))
     assert not blocked(cluster.snapshot, [stopping])
@@ -208,6 +216,7 @@ def test_a_plan_charges_a_sidecar_that_it_leaves_for_later():
     cluster.create(sidecar)
     cluster.run(10)
     release(cluster)
+    prepare_successors(cluster)
     plan = planner.plan(cluster.snapshot, cluster.now, planner.ALL, iter(new_id, ""), covers=lambda key: key == "s-db")
     cluster.put(*charged(cluster.snapshot, cluster.running("agent")[-1:]))
     assert cluster.propose(plan.changes).stale

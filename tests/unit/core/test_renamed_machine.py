@@ -3,7 +3,6 @@
 from swarm_api.kinds import name_of
 from swarm_api.releases import VERSION
 from swarm_api.spec.templates import expand, values_of
-from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 from swarm_manager.core.state.objects import copy_of
 
@@ -27,8 +26,7 @@ def renamed_and_updated(version):
     service.spec.task.force_update += 1
     cluster.put(node, service)
     cluster.run(60)
-    (task,) = filter(is_wanted, cluster.snapshot.tasks.values())
-    assert task.spec.force_update
+    (task,) = (task for task in cluster.wanted("db") if task.spec.force_update)
     return cluster, task
 
 

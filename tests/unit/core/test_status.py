@@ -67,12 +67,15 @@ def test_a_task_that_waits_for_an_engine_that_hangs_says_so() -> None:
     cluster = SimulatedCluster("n1", "n2")
     cluster.create(service_spec("web", replicas=2))
     cluster.run()
-    cluster.workers["n1"].hangs = True
     cluster.update("web", image="app:2")
+    cluster.plan_until_done()
+    while cluster.step_workers():  # until the successor is prepared
+        pass
+    cluster.workers["n1"].hangs = True
     cluster.run(30)
     at = progress(cluster.snapshot, "s-web")
     assert at.running == 1
-    assert at.waiting_for == "task 1 is assigned: the previous task is still stopping on n1"
+    assert at.waiting_for == "task 1 is ready: the previous task is still stopping on n1"
 
 
 def test_what_a_worker_is_sent_does_not_change_with_what_it_reports() -> None:
