@@ -42,7 +42,6 @@ STOP_GRACE_PERIOD_S = 10.0  # Docker's
 MAX_STOP_TIMEOUT_S = 24 * 3600
 UPDATE_MONITOR_S = 5.0  # SwarmKit's
 LISTEN_TIMEOUT_S = 180.0  # for a new task to listen where the old ones did; less than commands wait
-FIRST_RANDOM_PORT = 32768  # Linux gives ports from here on to programs that ask for any
 
 SECRETS_FOLDER = "/run/secrets/"  # in a container
 

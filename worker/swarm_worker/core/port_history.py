@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from swarm_api.defaults import FIRST_RANDOM_PORT
+from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.objects_pb2 import Sockets, Task
 from swarm_api.states import is_standalone
 

@@ -11,7 +11,7 @@ any other, it is enough that the task listens somewhere useful, once it has had 
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from swarm_api.defaults import FIRST_RANDOM_PORT
+from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.objects_pb2 import Proof, Sockets
 
 

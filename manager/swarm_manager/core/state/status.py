@@ -7,7 +7,7 @@ are measured with the leader's clock, and those of workers may differ.
 from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.defaults import FIRST_RANDOM_PORT
+from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
