@@ -51,7 +51,10 @@ class Leader:
 
     @property
     def moved(self) -> int:
-        return len(self._first_tasks - {task.id for task in self.cluster.wanted("web")})
+        wanted = self.cluster.wanted("web")
+        replaced = {task.replaces for task in wanted if task.node_id}  # a stand-in on a silent node is not proven yet
+        kept = {task.id for task in wanted} - replaced
+        return len(self._first_tasks - kept)
 
     @property
     def warns(self) -> bool:

@@ -158,7 +158,7 @@ def _has_taken_over(reconciler: ServiceReconciler, old: Task, new: Task) -> bool
 
 
 def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
-    """Withdraw a successor that waits in vain, or stop the task that has to leave its node for it."""
+    """Withdraw a successor that is lost or needless, or stop the task that has to leave its node for it."""
     txn, successor = reconciler.txn, slot.newest()
     if successor is None or not is_live(successor) or (old := outgoing_task(txn, successor)) is None:
         return
@@ -168,7 +168,7 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
     if rules.verdict(txn, successor) is Stay.LOST or (is_move and stay is Stay.MAY_STAY):
         reconciler.set_desired(slot, successor, TASK_STATE_SHUTDOWN)
     elif stay is Stay.MUST_LEAVE and not eviction_blocked(txn, old):
-        # Whoever empties a node has agreed that what fits nowhere else goes down.
+        # Anyone who empties a node has agreed that what fits nowhere else goes down.
         is_stranded = bool(successor.status.waiting_for) and _is_evicted(txn, rules, old)
         must_stop = is_stranded and order_of_moving(reconciler) == UpdateConfig.ORDER_STOP_FIRST
         if must_stop or (is_move and can_take_over(txn, successor, old)):
