@@ -48,7 +48,7 @@ class Node:
         node_id = new_id()
         runtime = DockerRuntime(api, DockerNetworks(api), node_id)
         files = AssignmentsFile(folder), FilesOnDisk(folder)
-        self.agent = Agent(runtime, Bridge(), *files, node_id=node_id, cluster_id="cl")
+        self.agent = Agent(runtime, Bridge(resolvers=()), *files, node_id=node_id, cluster_id="cl")
         self._items = [Assignment(key=f"network/{NETWORK.network_id}", network=NETWORK)]
 
     async def start(self, number=0, script="true", **fields):
