@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from tests.e2e.week import annex, commands, faults
+from tests.e2e.week import annex, commands, faults, plain_releases
 from tests.e2e.week.play import Step
 
 _CHANGES = (
@@ -36,12 +36,17 @@ _IN_THE_ANNEX = (
     annex.lose_a_member_until_it_is_recreated,
     annex.cut_off_the_only_writer,
 )
+_OF_THE_TWIN = (
+    plain_releases.break_the_twin_and_mend_it_slowly,
+    plain_releases.change_how_the_twin_is_reached,
+    plain_releases.release_a_twin_that_nobody_can_reach,
+)
 #: No order may fail during these.
-UNNOTICED = {*_CHANGES, *_BAD_RELEASES, *_ATTEMPTS, *_WAYS_OUT, faults.kill_the_leader}
+UNNOTICED = {*_CHANGES, *_BAD_RELEASES, *_ATTEMPTS, *_WAYS_OUT, *_OF_THE_TWIN, faults.kill_the_leader}
 
 
 def steps_of(seed: int) -> list[Step]:
-    """Return eight steps, four of them around a failed deploy. Ten consecutive seeds play every kind of step."""
+    """Return nine steps, four of them around a failed deploy. Ten consecutive seeds play every kind of step."""
     chance = random.Random(seed)
 
     def in_turn(steps: Sequence[Step], seeds_each: int = 1) -> Step:
@@ -50,12 +55,13 @@ def steps_of(seed: int) -> list[Step]:
     meanwhile = chance.sample([in_turn(_ATTEMPTS), in_turn(_UPSETS)], 2)
     # An attempt meets the other bad release at its next turn.
     incident = [in_turn(_BAD_RELEASES, len(_ATTEMPTS)), *meanwhile, in_turn(_WAYS_OUT)]
-    parts = [
+    parts: list[list[Step]] = [
         incident,
         [in_turn(_CHANGES + _FAULTS_IN_RELEASES)],
         [chance.choice(_CHANGES + _FAULTS_IN_RELEASES)],
         [chance.choice(_UPSETS)],
         [in_turn(_IN_THE_ANNEX)],
+        [in_turn(_OF_THE_TWIN)],
     ]
     chance.shuffle(parts)
     return [step for part in parts for step in part]
