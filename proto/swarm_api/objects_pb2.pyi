@@ -1349,7 +1349,7 @@ class Sockets(_message.Message):
 
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """those of `ports` that it closed soon after it had opened them"""
+        """those of `ports` that it closed soon after opening, or does not accept on yet"""
 
     @_builtins.property
     def reached_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:

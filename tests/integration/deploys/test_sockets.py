@@ -40,7 +40,7 @@ def api():
 
 class Bridge(FakeNetwork):
     def mac_of(self, address):
-        return f"02:00:00:00:00:{address[-2:]}"
+        return "02:42:" + socket.inet_aton(address).hex(":")
 
 
 class Node:
@@ -117,6 +117,15 @@ async def test_one_short_connection_of_another_task_makes_a_port_reached(node):
         await visit(other, "10.99.0.11", site)
         await reports(web, ports=[80, 81], reached_ports=[80], loopback_ports=[82])
         await reports(other, ports=[81], reached_ports=[81])
+
+
+async def test_a_port_counts_as_closed_until_its_first_connection_is_accepted(node):
+    web, client = await node.start(14), await node.start(15)
+    with await bind(web, "", 80) as site:
+        await in_network_of(client.container.pid, lambda: socket.create_connection(("10.99.0.14", 80), 10).close())
+        await reports(web, ports=[80], reached_ports=[80], closed_ports=[80])
+        site.accept()[0].close()
+        await reports(web, ports=[80], reached_ports=[80])
 
 
 async def test_tasks_in_one_namespace_report_only_their_own_ports(node):

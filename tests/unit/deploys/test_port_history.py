@@ -59,3 +59,13 @@ def test_a_new_daemon_knows_that_sockets_decide_and_repeats_no_saved_ports():
     machine = Machine()
     machine.handle(TasksAssigned({"t1": Task(id="t1", desired_state=TASK_STATE_RUNNING, status=status)}, 1, False))
     assert machine.records["t1"].status().container.sockets == Sockets(decide=True)
+
+
+def test_a_queue_closes_a_port_only_until_its_program_has_begun_to_accept():
+    history, closed = PortHistory(), []
+    for second, waiting in enumerate([1, 2, 2, 1, 5, 9]):
+        history.note_queues({80: waiting}, second)
+        history.note([Listener("::", 80)], (), second)
+        closed.append(list(history.sockets(decide=True).closed_ports))
+
+    assert closed == [[], [80], [80], [], [], []]

@@ -1,7 +1,7 @@
 """What a node reports of a task's ports (`Sockets`). Each report is a commit, so a task can cause only so many."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.objects_pb2 import Sockets, Task
@@ -13,6 +13,8 @@ from swarm_worker.core.listeners import Listener, is_loopback
 #: A port that was open for so long has served, whatever becomes of it.
 _LASTING_S = 30.0
 _MAX_CLOSINGS = 3
+#: A port counts as closed when its first connections have waited for so long.
+_STALLED_S = 1.0
 _MAX_FIXED_PORTS, _MAX_RANDOM_PORTS = 80, 16
 #: Others, such as gVisor, may keep their sockets out of this kernel.
 PLAIN_RUNTIMES = frozenset({"", "runc", "io.containerd.runc.v2", "crun", "nvidia", "sysbox-runc"})
@@ -37,6 +39,16 @@ class PortHistory:
         self._closed: set[int] = set()
         self._reached: set[int] = set()
         self._loopback: set[int] = set()
+        self._queue_lengths: Mapping[int, int] = {}
+        self._queued_since_s: dict[int, float] = {}
+        self._accepting: set[int] = set()
+
+    def note_queues(self, lengths: Mapping[int, int], now_s: float) -> None:
+        """Take how many connections wait at each port. Servers like gunicorn listen before they load their program."""
+        self._accepting |= {port for port in self._opened_s if lengths.get(port, 0) < self._queue_lengths.get(port, 0)}
+        self._queue_lengths = lengths
+        stuck = lengths.keys() - self._accepting
+        self._queued_since_s = {port: self._queued_since_s.get(port, now_s) for port in stuck}
 
     def note(self, listeners: Collection[Listener], reached: Iterable[int], now_s: float) -> None:
         """Take the result of a look."""
@@ -44,6 +56,7 @@ class PortHistory:
         self._loopback |= _admitted(self._loopback, {port for host, port in listeners if is_loopback(host)})
         self._opened_s |= dict.fromkeys(_admitted(self._opened_s, listening), now_s)
         self._reached |= self._opened_s.keys() & reached
+        listening -= {port for port, since_s in self._queued_since_s.items() if now_s - since_s >= _STALLED_S}
         self._closed -= listening
         for port in self._opened_s.keys() - listening - self._closed:
             if now_s - self._opened_s[port] <= _LASTING_S and self._closings[port] < _MAX_CLOSINGS:

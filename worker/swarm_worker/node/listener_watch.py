@@ -149,6 +149,7 @@ class ListenerWatch:
         if watched.listeners is None:  # after a restart of the daemon, these ports are not new
             with suppress(OSError):
                 watched.history.note(own, (), now_s - age_s(container.pid))
+        watched.history.note_queues(reading.queue_lengths, now_s)
         watched.history.note(own, reading.reached_ports, now_s)
         if reading.listeners != watched.listeners:
             watched.listeners = reading.listeners

@@ -32,6 +32,7 @@ class Reading(NamedTuple):
     reached_ports: frozenset[int]
     udp_listeners: list[Listener]  # only if it may borrow addresses
     foreign_hosts: set[str]  # likewise: sockets are bound to them, but no interface has them
+    queue_lengths: dict[int, int]  # by port
 
 
 def namespace_listeners() -> list[Listener]:
@@ -65,7 +66,7 @@ class SocketReader:
             self._opens = opens
         elif opens.accepted != self._opens.accepted and time.monotonic() >= self._search_due_s:
             self._search(ports, opens, foreign_hosts)
-        return Reading(listeners, own, frozenset(self._reached), udp, foreign_hosts)
+        return Reading(listeners, own, frozenset(self._reached), udp, foreign_hosts, _queue_lengths(opens))
 
     def _own_listeners(self) -> list[Listener]:
         found = sockets.listening_by_inode()
@@ -92,6 +93,13 @@ class SocketReader:
                         if _unmapped(server) in servers and _is_other(_unmapped(client), own_addresses):
                             self._reached.add(port)
         self._search_due_s = time.monotonic() + (time.thread_time() - began_s) * _PAUSE_PER_SEARCH_S
+
+
+def _queue_lengths(opens: TcpOpens) -> dict[int, int]:
+    with suppress(OSError):  # the kernel lacks the module
+        if opens.accepted:
+            return sockets.queue_lengths()
+    return {}
 
 
 def _foreign_hosts(listeners: Iterable[Listener]) -> set[str]:

@@ -15,7 +15,7 @@ from swarm_worker.net.kernel.raw_netlink import RawNetlink, attributes
 
 _NETLINK_SOCK_DIAG, _BY_FAMILY = 4, 20
 _REQUEST = struct.Struct("=BBxxI48x")  # of struct inet_diag_req_v2: family, protocol, states
-_ANSWER = struct.Struct("=4x2s2x16s16s24xII")  # of struct inet_diag_msg: the fields of `_Socket`
+_ANSWER = struct.Struct("=4x2s2x16s16s16xI4xII")  # of struct inet_diag_msg: the fields of `_Socket`
 _LISTENING = 1 << 10  # TCPF_LISTEN
 _CONNECTED = 0b1011_0111_0010  # ESTABLISHED, and the states of closing
 _ADDRESS_BYTES = {socket.AF_INET: 4, socket.AF_INET6: 16}
@@ -34,6 +34,7 @@ class _Socket(NamedTuple):
     port: int
     address: bytes
     peer: bytes
+    queued: int  # of a listener: the connections that its program has not accepted
     uid: int
     inode: int
 
@@ -46,6 +47,11 @@ def listening(except_uid: int | None = None) -> list[tuple[str, int]]:
 def listening_by_inode() -> dict[int, tuple[str, int]]:
     """Return the same by the number that /proc/PID/fd shows."""
     return {found.inode: (_text(found.address), found.port) for found in _sockets(_LISTENING)}
+
+
+def queue_lengths() -> dict[int, int]:
+    """Return how many connections wait to be accepted, for each port that has any."""
+    return {found.port: found.queued for found in _sockets(_LISTENING) if found.queued}
 
 
 def connections(ports: Collection[int], limit: int) -> set[Connection]:
@@ -66,8 +72,8 @@ def _sockets(states: int) -> Iterator[_Socket]:
     with RawNetlink(_NETLINK_SOCK_DIAG) as kernel:
         for family, size in _ADDRESS_BYTES.items():
             for entry in kernel.dump(_BY_FAMILY, _REQUEST.pack(family, socket.IPPROTO_TCP, states)):
-                port, address, peer, uid, inode = _ANSWER.unpack_from(entry)
-                yield _Socket(int.from_bytes(port), address[:size], peer[:size], uid, inode)
+                port, address, peer, queued, uid, inode = _ANSWER.unpack_from(entry)
+                yield _Socket(int.from_bytes(port), address[:size], peer[:size], queued, uid, inode)
 
 
 def _text(address: bytes) -> str:
