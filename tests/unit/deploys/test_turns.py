@@ -42,6 +42,13 @@ def test_a_task_in_the_network_of_its_node_passes_its_port_on():
     assert stage.images() == ["app:2"]
 
 
+@pytest.mark.parametrize(("node", "image"), [("n2", "app:2"), ("typo", "app:1")])
+def test_the_last_address_of_a_network_goes_to_a_successor_that_another_node_can_take(node, image):
+    stage = Staged("nodes n1 n2; network tiny 10.9.0.0/29; create web networks=tiny; run 1")
+    stage.play(f"update web image=app:2 constraint=node.hostname=={node}; run 60")
+    assert stage.images() == [image]
+
+
 def test_two_services_swap_their_host_ports():
     stage = Staged("nodes n1; create web publish=host/80:80; create api publish=host/81:80; run 1")
     cluster = stage.cluster

@@ -19,7 +19,13 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, place, waits_for_node
+from swarm_manager.core.schedule.pipeline import (
+    fits_without,
+    lacks_only_addresses,
+    outgoing_task,
+    place,
+    waits_for_node,
+)
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -30,7 +36,7 @@ def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
     if task.status.state == TASK_STATE_READY:
         return not view.node_is_gone(task.node_id)
     if needs_address_of(view, task, outgoing):
-        return fits_without(view, task, outgoing)
+        return fits_without(view, task, outgoing) or lacks_only_addresses(view, task)
     return waits_for_node(task) and _trades_places(view, task, outgoing)
 
 
