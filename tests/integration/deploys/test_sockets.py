@@ -2,7 +2,11 @@
 
 import asyncio
 import os
+import re
 import socket
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment, SessionMessage
@@ -14,6 +18,7 @@ from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
 from swarm_worker.node.listener_watch import ListenerWatch
+from swarm_worker.procfs import container_processes
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
@@ -43,10 +48,25 @@ class Bridge(FakeNetwork):
         return "02:42:" + socket.inet_aton(address).hex(":")
 
 
+class RuntimeOnHost(DockerRuntime):
+    """The engine names processes by the ids of its host's namespace, and the test is outside that."""
+
+    def start(self, container_id):
+        container = super().start(container_id)
+        (pid,) = filter(is_first_process, container_processes(container_id))
+        return replace(container, pid=pid)
+
+
+def is_first_process(pid):
+    with suppress(OSError):
+        return re.search(r"(?m)^NSpid:.*\t1$", Path(f"/proc/{pid}/status").read_text())
+    return None
+
+
 class Node:
     def __init__(self, api, folder):
         node_id = new_id()
-        runtime = DockerRuntime(api, DockerNetworks(api), node_id)
+        runtime = RuntimeOnHost(api, DockerNetworks(api), node_id)
         files = AssignmentsFile(folder), FilesOnDisk(folder)
         self.agent = Agent(runtime, Bridge(resolvers=()), *files, node_id=node_id, cluster_id="cl")
         self._items = [Assignment(key=f"network/{NETWORK.network_id}", network=NETWORK)]
