@@ -7,10 +7,11 @@ from hashlib import sha256
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
+from swarm_api.states import is_wanted
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes
+from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes, overdue_notes
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.retiring import has_removals_due
 from swarm_manager.core.orchestrate.stack_outcome import way_back
@@ -96,6 +97,7 @@ def _add_advice(view: View, service: Service, found: ServiceProgress, now_ns: in
         found.notes.extend(failure_notes(view, service))
     elif found.verdict == found.VERDICT_FAILED:
         found.notes.extend(held_up_notes(view, service, sees(view)))
+        found.notes.extend(overdue_notes(filter(is_wanted, view.tasks_of_service(service.id).values())))
 
 
 def _is_answer(request: WaitServicesRequest, response: WaitServicesResponse) -> bool:

@@ -1,9 +1,9 @@
 """What a user has to know after a failed deploy besides its cause: what serves now, and what limits the ways on."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.kinds import name_of
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 
 from swarm_manager.core.orchestrate.reconciler import created_ns
@@ -26,7 +26,12 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
             "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
             "one can still read them, or else after restoring a backup."
         )
-    if any(task.proof.HasField("overdue_at") for task in tried):
+    yield from overdue_notes(tried)
+
+
+def overdue_notes(tasks: Iterable[Task]) -> Iterator[str]:
+    """Yield a sentence that names the setting, if one of the tasks has not listened in time."""
+    if any(task.proof.HasField("overdue_at") for task in tasks):
         yield (
             "If it needs more time, raise deploy.update_config.x-listen-timeout (--update-listen-timeout); "
             "if it is not meant to listen there, set that to 0."

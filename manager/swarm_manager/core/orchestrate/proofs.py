@@ -21,12 +21,12 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
 
 from swarm_manager.core.orchestrate.awaited_ports import awaited_ports, open_ports
+from swarm_manager.core.orchestrate.forerunners import forerunner_of
 from swarm_manager.core.releases import release_of, release_of_task, revisions_of
 from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.own_router import reads_labels
 from swarm_manager.core.state.objects import awaits_proof, copy_of, is_live, proven_since_ns, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.retiring import forerunner_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns, timestamp
 
@@ -64,7 +64,7 @@ class Witnesses:
     def _by_release(self) -> dict[bytes, list[Task]]:
         """The witnesses of each release: those that run, or else the last one that listened. Running ones are first."""
         tasks = list(self._view.tasks_of_service(self._service.id).values())
-        if not any(map(was_proven, tasks)) and (forerunner := forerunner_of(self._view, self._service.id)):
+        if not any(map(was_proven, tasks)) and (forerunner := forerunner_of(self._view, self._service)):
             tasks = list(self._view.tasks_of_service(forerunner.id).values())
         proven = [task for task in tasks if task.status.container.HasField("sockets") and was_proven(task)]
         proven.sort(key=lambda task: (is_live(task), proven_since_ns(task), task.id), reverse=True)

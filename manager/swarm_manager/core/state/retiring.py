@@ -32,12 +32,6 @@ def retiring_after(view: View, service_id: str) -> list[Service]:
     return sorted(_services.find(view, service_id), key=name_of)
 
 
-def forerunner_of(view: View, service_id: str) -> Service | None:
-    """Return a pruned service whose routes or ports this one takes over, as after it was renamed."""
-    pruned = (service for service in retiring_after(view, service_id) if service.retiring.pruned)
-    return next((service for service in pruned if service_id in service.retiring.heirs), None)
-
-
 def service_at_port(view: View, key: str) -> Service | None:
     """Return the service that gets the connections to a published port. A kept port gives way to any other use."""
     owner_id = view.published.get(key, "")
