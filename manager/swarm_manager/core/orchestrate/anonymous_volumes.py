@@ -22,6 +22,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
+from swarm_manager.core.orchestrate.slot_release import fallback_revision
 from swarm_manager.core.schedule.copies import Copy
 from swarm_manager.core.schedule.inherited_mounts import heir_key, inherit, mount_over
 from swarm_manager.core.schedule.volumes import user_of
@@ -75,7 +76,7 @@ def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: 
         _choose_heir(reconciler, task, volume)
     txn.put(VOLUME.number, volume)
     if reconciler is not None and volume.anonymous.heir:
-        _replace_successor(reconciler, task, found.target)
+        _replace_successor(reconciler, task, found)
     with_mount = copy_of(task)
     inherit(with_mount, [volume])
     txn.put(TASK.number, with_mount)
@@ -125,14 +126,18 @@ def _was_succeeded(slot: Slot, task: Task) -> bool:
     return not is_live(task) and any(ns(other.status.running_since) > ended_ns for other in slot.tasks.values())
 
 
-def _replace_successor(reconciler: ServiceReconciler, task: Task, target: str) -> None:
+def _replace_successor(reconciler: ServiceReconciler, task: Task, found: AnonymousVolume) -> None:
     """Stop the slot's later tasks that lack the volume. If this one is still in service, its update begins again."""
     slot = reconciler.slot(slot_key(task))
     wanted = slot.wanted()
     later = wanted[wanted.index(task) + 1 :] if task in wanted else wanted
-    lacking = [other for other in later if mount_over(other.spec.container, target) is None]
+    lacking = [other for other in later if mount_over(other.spec.container, found.target) is None]
     for other in lacking:
         reconciler.set_desired(slot, other, TASK_STATE_SHUTDOWN)
     if lacking and not slot.wanted() and not reconciler.service.pending_delete:
         last = lacking[-1]
-        reconciler.create(slot, task, ns(last.start_after), is_update=not reconciler.is_outdated(last))
+        successor = reconciler.create(slot, task, ns(last.start_after), is_update=not reconciler.is_outdated(last))
+        is_of_fallback = last.fallback.release == reconciler.release_of(task) != reconciler.release_of(successor)
+        if is_of_fallback and fallback_revision(reconciler.txn, reconciler.service, last):
+            successor.fallback.release = last.fallback.release
+            successor.fallback.data = found.name

@@ -56,7 +56,7 @@ from swarm_manager.core.orchestrate.spec_changes import (
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.orchestrate.turns import can_take_over
-from swarm_manager.core.orchestrate.update_failures import error_of, fall_back, fallback_for
+from swarm_manager.core.orchestrate.update_failures import data_at_stake, error_of, fall_back, fallback_for
 from swarm_manager.core.orchestrate.update_slots import FAILURES, Side, UpdateSlots
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
@@ -316,7 +316,7 @@ class Update:
             return False
         reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(failed[-1])}"
         if has_run_on_data(failed[-1]):
-            data = describe_data(failed[-1].fallback.data)
+            data = describe_data(data_at_stake(self._reconciler.txn, failed[-1]))
             reason = f"{reason.rstrip('.')}; the new version has run on {data}, which the earlier one could now damage"
         is_forward = self._status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY)
         service = self._reconciler.service

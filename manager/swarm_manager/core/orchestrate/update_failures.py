@@ -7,9 +7,11 @@ server that exits with 0.  Failures from before a user resumed the update do not
 Unless a failure action is named, a slot in which a paused update has not worked takes its fallback (`slot_release`).
 """
 
+from contextlib import suppress
 from itertools import filterfalse
 
 from swarm_api.objects_pb2 import Fallback, Service, Task
+from swarm_api.spec.templates import TemplateError, expand
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
@@ -21,6 +23,7 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, c
 from swarm_manager.core.orchestrate.slot_release import fallback_revision
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.schedule.pipeline import outgoing_task
+from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -51,6 +54,14 @@ def error_of(task: Task) -> str:
     if _has_quit(task):
         return "exited with code 0, and left its ports without a server"
     return task.status.err or task.status.message or "it ended"
+
+
+def data_at_stake(view: View, task: Task) -> str:
+    """Return the volume or folder that the task has in common with its fallback, as its node names it."""
+    if (node := view.nodes.get(task.node_id)) is not None:
+        with suppress(TemplateError):
+            return expand(task.fallback.data, values_on(task, node))
+    return task.fallback.data
 
 
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
