@@ -168,7 +168,9 @@ def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, 
     project.cli("up -d")
     refusal = f"refuses the login of {USER}: run 'swarm-cli registry login"
     swarm.wait(lambda: refusal in project.cli("ps -a --format json").stdout, "the refusal", 90)
+    assert project.read("/version") == {"n2": "old"}
     assert project.login(registry, "second-password").returncode == 0
+    project.cli("up -d")
     swarm.wait(lambda: project.read("/version") == {"n3": "old"}, "the pinned image on another node", 120)
     for host in swarm.hosts:
         assert not host.run(["grep", "-rl", "second-password", "/var/lib/raftswarm"], check=False).stdout

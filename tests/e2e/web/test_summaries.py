@@ -14,7 +14,8 @@ services:
     command: sh -c 'echo serving; exec sleep 9999'
     stop_signal: SIGKILL
     depends_on: {migrate: {condition: service_completed_successfully}}
-    deploy: {restart_policy: {delay: 60s}}
+    # After a crash, these leave a task that waits and never runs.
+    deploy: {restart_policy: {delay: 60s}, update_config: {failure_action: pause}}
 """
 
 
