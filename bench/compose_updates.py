@@ -1,4 +1,4 @@
-"""Whether good updates of other people's projects go through: none may fail, or wait for a port in vain.
+"""Whether good updates of other people's projects go through: none may fail or hang.
 
 Chosen     --projects files below --corpus, in a seeded order. Each has a service without a health check, needs nothing
            from its machine or from other stacks, and passes a dry run

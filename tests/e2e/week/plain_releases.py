@@ -22,7 +22,7 @@ def change_how_the_twin_is_reached(week: Week) -> None:
         twin.release("in-another-network", network="inner")
 
 
-def release_a_twin_that_nobody_can_reach(week: Week) -> None:
+def release_an_unreachable_twin(week: Week) -> None:
     with PlainShop(week) as twin:
         mistake = week.chance.choice([{"address": "127.0.0.1"}, {"prelude": "sleep 99999"}])
         twin.fail_to_release("unreachable", **mistake)

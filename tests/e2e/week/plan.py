@@ -39,7 +39,7 @@ _IN_THE_ANNEX = (
 _OF_THE_TWIN = (
     plain_releases.break_the_twin_and_mend_it_slowly,
     plain_releases.change_how_the_twin_is_reached,
-    plain_releases.release_a_twin_that_nobody_can_reach,
+    plain_releases.release_an_unreachable_twin,
 )
 #: No order may fail during these.
 UNNOTICED = {*_CHANGES, *_BAD_RELEASES, *_ATTEMPTS, *_WAYS_OUT, *_OF_THE_TWIN, faults.kill_the_leader}
