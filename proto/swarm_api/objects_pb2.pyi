@@ -1734,6 +1734,26 @@ Global___ScheduleStatus: _TypeAlias = ScheduleStatus  # noqa: Y015
 class Service(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class KeptTargetsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -1757,6 +1777,7 @@ class Service(_message.Message):
     RUN_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
     RETIRING_FIELD_NUMBER: _builtins.int
+    KEPT_TARGETS_FIELD_NUMBER: _builtins.int
     ROUTES_ADD_TO_LABELS_FIELD_NUMBER: _builtins.int
     LABELS_REACH_ALL_STACKS_FIELD_NUMBER: _builtins.int
     DISRUPTIONS_FIELD_NUMBER: _builtins.int
@@ -1837,6 +1858,10 @@ class Service(_message.Message):
     @_builtins.property
     def retiring(self) -> Global___Retiring: ...
     @_builtins.property
+    def kept_targets(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The earlier target ports, by route id or published port, of those that were changed to one where no task listened."""
+
+    @_builtins.property
     def outcomes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SpecOutcome]:
         """of the specs in `history` with which a release ended"""
 
@@ -1866,6 +1891,7 @@ class Service(_message.Message):
         run: Global___WantedRun | None = ...,
         rollout: Global___Rollout | None = ...,
         retiring: Global___Retiring | None = ...,
+        kept_targets: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         routes_add_to_labels: _builtins.bool = ...,
         labels_reach_all_stacks: _builtins.bool = ...,
         disruptions: _builtins.int = ...,
@@ -1875,7 +1901,7 @@ class Service(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1927,6 +1953,7 @@ class Retiring(_message.Message):
     NETWORKS_FIELD_NUMBER: _builtins.int
     HEIRS_FIELD_NUMBER: _builtins.int
     UNREADY_HEIRS_FIELD_NUMBER: _builtins.int
+    DATA_HEIRS_FIELD_NUMBER: _builtins.int
     pruned: _builtins.bool
     """the whole service goes; it is reached only as the next three fields say"""
     @_builtins.property
@@ -1955,6 +1982,10 @@ class Retiring(_message.Message):
     def unready_heirs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those that cannot serve yet, so that this one does"""
 
+    @_builtins.property
+    def data_heirs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the new services that get its volumes; it goes when one is prepared"""
+
     def __init__(
         self,
         *,
@@ -1966,10 +1997,11 @@ class Retiring(_message.Message):
         networks: _abc.Iterable[_types_pb2.NetworkAttachmentConfig] | None = ...,
         heirs: _abc.Iterable[_builtins.str] | None = ...,
         unready_heirs: _abc.Iterable[_builtins.str] | None = ...,
+        data_heirs: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["asked_at", b"asked_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_at", b"asked_at", "awaited", b"awaited", "heirs", b"heirs", "networks", b"networks", "ports", b"ports", "pruned", b"pruned", "routes", b"routes", "unready_heirs", b"unready_heirs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_at", b"asked_at", "awaited", b"awaited", "data_heirs", b"data_heirs", "heirs", b"heirs", "networks", b"networks", "ports", b"ports", "pruned", b"pruned", "routes", b"routes", "unready_heirs", b"unready_heirs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
