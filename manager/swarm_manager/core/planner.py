@@ -27,7 +27,7 @@ from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allo
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
 from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
-from swarm_manager.core.orchestrate.data_waits import DataWaits
+from swarm_manager.core.orchestrate.data_waits import DataWaits, possible_heirs
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.found_data import judge_reports
@@ -240,6 +240,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "global")}
     for service_id in {task.service_id for node_id in scope.nodes for task in view.tasks_on_node(node_id).values()}:
         scope.services |= {service_id} | _dependents(view, service_id)
+    scope.services |= possible_heirs(view, scope.services)
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "rebalances") if covers(s.id) and wants_moves(view, s)}

@@ -69,8 +69,11 @@ class ReachedStack(SimulatedCluster):
     def names(self) -> set[str]:
         return {name_of(service) for service in self.snapshot.services.values() if not service.pending_delete}
 
+    def progress_of(self, name: str) -> Any:
+        return self.request(WaitServicesRequest(services=[name], max_wait={})).progress[name]
+
     def has_converged(self, name: str) -> bool:
-        found = self.request(WaitServicesRequest(services=[name], max_wait={})).progress[name]
+        found = self.progress_of(name)
         return found.verdict == found.VERDICT_CONVERGED
 
     def at_port(self, number: int) -> set[str]:

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
 from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.retiring import retiring_services
 from swarm_manager.core.state.snapshot import View
 
 
@@ -19,14 +20,17 @@ def second_writers(view: View, request: DeployStackRequest, members: Iterable[Se
     """Yield a sentence for each new service that writes the data of a running orphan, at the same path."""
     if request.prune:
         return
+    heirs = {key for service in retiring_services(view) for key in service.retiring.data_heirs}  # they may start yet
     running = {
         written: name_of(orphan)
         for orphan in orphans_of(request, members)
-        if any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(orphan.id).values())
+        if orphan.id in heirs
+        or any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(orphan.id).values())
         for written in _written(orphan.spec)
     }
     for spec in request.services:
-        if view.named(SERVICE, spec.annotations.name) is None:
+        known = view.named(SERVICE, spec.annotations.name)
+        if known is None or known.retiring.pruned:
             for data, target in sorted(running.keys() & _written(spec)):
                 yield (
                     f"The new service {spec.annotations.name} and {running[data, target]}, which is no longer in the "

@@ -13,6 +13,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Retiring, Service
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service, uses_host_network
 from swarm_api.spec.stack_parts import mounted_by
@@ -166,11 +167,29 @@ def _is_needed(write: _Write, pruned: Service) -> bool:
         return True
     for new in write.starting:
         had = write.before.services.get(new.id, Service()).spec
-        if _takes_data(after, pruned, had, new.spec):
+        if _takes_data(after, pruned, had, new.spec) and not _can_wait_for_data(write, pruned, new):
             return True
         if _exclusive(new.spec) & _exclusive(pruned.spec):
             return True
     return False
+
+
+def _can_wait_for_data(write: _Write, pruned: Service, heir: Service) -> bool:
+    """Say whether the heir can be prepared while the pruned service runs. Only named volumes allow that."""
+    if heir.id in pruned.retiring.data_heirs:
+        return True
+    if not write.is_deploy or heir.id in write.before.services or not heir.spec.HasField("replicated"):
+        return False
+    has_folders = any(data.startswith("/") for data in written_data(pruned.spec.task))
+    has_anonymous = any(volume.anonymous.service == name_of(pruned) for volume in write.before.volumes.values())
+    return not (has_folders or has_anonymous or stops_on_disconnect(pruned.spec.task))
+
+
+def _data_heirs(write: _Write, pruned: Service) -> list[str]:
+    created = {service.id for service in write.starting if service.id not in write.before.services}
+    services = filter(None, map(write.after.services.get, sorted(created.union(pruned.retiring.data_heirs))))
+    staying = (service for service in services if not service.pending_delete)
+    return [heir.id for heir in staying if _takes_data(write.after, pruned, ServiceSpec(), heir.spec)]
 
 
 def _exclusive(spec: ServiceSpec) -> set[tuple[str, str]]:
@@ -208,6 +227,8 @@ def _kept(write: _Write, old: Service, with_routes: Retiring) -> Retiring:
     new = write.after.services[old.id]
     kept = copy_of(with_routes)
     kept.pruned = new.pending_delete
+    if kept.pruned:
+        kept.data_heirs.extend(_data_heirs(write, old))
     kept.ports.extend(_kept_ports(write, old, new))
     kept.heirs.extend(filter(None, (write.after.published.get(port_key(port)) for port in kept.ports)))
     attachments = named_attachments(old) if write.starting else old.retiring.networks

@@ -171,7 +171,8 @@ def _only_starts(event: Event, view: View) -> bool:
     if newly_written(new) or is_standalone(new):
         return False
     if new.status.state < TASK_STATE_STARTING:
-        return new.status.state < TASK_STATE_READY or not (new.turn or new.predecessors)
+        may_await_data = new.desired_state == TASK_STATE_READY and bool(new.spec.container.mounts)
+        return new.status.state < TASK_STATE_READY or not (new.turn or new.predecessors or may_await_data)
     return not (_concerns_proofs(old, new, view) or _is_waited_for(new, view))
 
 

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
+from swarm_manager.core.orchestrate.data_waits import awaits_writer
 from swarm_manager.core.orchestrate.proofs import Witnesses
 from swarm_manager.core.orchestrate.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
@@ -22,7 +23,7 @@ from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, timestamp
+from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 
 #: Identifies a slot within its service: its number, or the node of a global service's task.
 SlotKey = tuple[int, str]
@@ -284,6 +285,10 @@ class ServiceReconciler:
         Tasks on nodes that are down or removed count only if they stop on a disconnect: no one can stop the others.
         """
         if self.must_wait(ns(task.start_after)) or outgoing_task(self.txn, task) is not None:
+            return False
+        if awaits_writer(self.txn, task):
+            if task.status.state == TASK_STATE_READY:  # the plan that sees the writer end may not cover it
+                self.txn.wake(self.service.id, self.txn.now_ns + SECOND_NS)
             return False
         return not any(self._is_stopping(other) for other in slot.tasks.values() if other.id != task.id)
 

@@ -1,7 +1,7 @@
 """Carries out the removals that writes have put off (`deferred_removals`).
 
 They are due once all services that got new tasks with them have converged, by the verdict that `up` waits for. A
-pruned service goes sooner if a new task needs its room, its addresses or its name.
+pruned service goes sooner if a new task needs its room, its addresses or its name, or is prepared for its volumes.
 """
 
 from collections.abc import Callable, Iterator
@@ -12,8 +12,10 @@ from swarm_api.kinds import SERVICE, TASK, name_of
 from swarm_api.naming import name_in_file
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_READY
 
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.progress import STABLE_NS, probation_ns, progress, running_since_ns
 from swarm_manager.core.orchestrate.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
@@ -123,7 +125,7 @@ def _names_of_others(view: View, service: Service, network_id: str) -> Iterator[
 
 def _in_the_way(view: View, pruned: list[Service]) -> set[str]:
     """Return the ids of those pruned services without which a new task could start."""
-    found = set()
+    found = {service.id for service in pruned if _must_hand_over_data(view, service)}
     for service in pruned:
         names = {name_of(service), name_in_file(stack_of(service), name_of(service))}
         if any(names.intersection(_names_of_others(view, service, kept.target)) for kept in service.retiring.networks):
@@ -135,6 +137,15 @@ def _in_the_way(view: View, pruned: list[Service]) -> set[str]:
         old = [task for service in rivals for task in _placed_tasks(view, service.id)]
         found.update(next(filter(None, (_blockers(view, task, old) for task in waiting)), ()))
     return found
+
+
+def _must_hand_over_data(view: View, pruned: Service) -> bool:
+    """Say whether an heir of its volumes could start now, or the pruned service has no task left on a node."""
+    heirs = pruned.retiring.data_heirs
+    if heirs and not _placed_tasks(view, pruned.id):
+        return True
+    tasks = (task for heir_id in heirs for task in _placed_tasks(view, heir_id) if is_wanted(task))
+    return any(task.status.state >= TASK_STATE_READY and not lacks_data(task) for task in tasks)
 
 
 def _blockers(view: View, task: Task, old: list[Task]) -> set[str]:

@@ -171,7 +171,7 @@ def _former_maker(view: View, name: str, copy: Copy) -> str:
     """Name the service that made the copy, if it is removed or no longer mounts the volume."""
     maker = copy.users[0].partition("/")[0] if copy.users else ""
     service = view.named(SERVICE, maker)
-    return maker if service is None or not mounted_by([service.spec])(name) else ""
+    return maker if service is None or service.retiring.pruned or not mounted_by([service.spec])(name) else ""
 
 
 def _is_left_to(view: View, name: str, copy: Copy, task: Task) -> bool:
