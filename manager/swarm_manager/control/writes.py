@@ -39,6 +39,7 @@ from swarm_manager.control import permitted, spec_outcomes, web_checks
 from swarm_manager.control.admission import admit
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.orchestrate.deferred_removals import defer_removals
+from swarm_manager.core.routes.kept_targets import keep_targets
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -78,6 +79,8 @@ async def write(
             first = _with_version(reply_type.FromString(known.reply), known.index)
             return builder, _as_committed(first, snapshot, is_repeated=True)
         decided = decide_and_check(decide, snapshot, builder)
+        for service in keep_targets(snapshot, builder.change_set):
+            builder.amend(service)
         for service in defer_removals(snapshot, builder.change_set, builder.deployed_stack, builder.now):
             builder.amend(service)
         return builder, _with_version(decided, snapshot.index)

@@ -190,6 +190,10 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
                 f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}{next_clause} "
                 f"{show} shows the others, {way_on}."
             )
+        case ServiceProgress.VERDICT_FAILED if not progress.failed:
+            raise TasksFailedError(
+                f"Service {name}{why}{next_clause} {show} shows its tasks, then {way_back or 'correct the service'}."
+            )
         case ServiceProgress.VERDICT_FAILED:
             way_on = f"then {way_back}" if way_back else f"{force} tries again"
             raise TasksFailedError(

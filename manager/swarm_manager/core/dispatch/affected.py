@@ -142,7 +142,9 @@ def _networks_of_task(view: View, before: Task | None, after: Task | None) -> se
     def endpoint(task: Task | None) -> object:
         if task is None or not is_live(task) or not is_assigned(task):
             return None
-        return task.node_id, is_serving(task), [(a.network_id, a.address, a.unclaimed) for a in task.networks]
+        service = view.services.get(task.service_id)
+        sockets = task.status.container.sockets if service and service.kept_targets else None
+        return task.node_id, is_serving(task), sockets, [(a.network_id, a.address, a.unclaimed) for a in task.networks]
 
     if not (before and before.networks) and not (after and after.networks):
         return set()
@@ -188,6 +190,7 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
             list(service.endpoint.virtual_ips),
             published_ports(service),
             service.retiring,
+            dict(service.kept_targets),
             service.spec_version if had_other_ports(service) else None,
             node_ports(service),
         )

@@ -10,6 +10,7 @@ from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.releases import specs_of_tasks
+from swarm_manager.core.routes.kept_targets import target_of
 from swarm_manager.core.state.objects import is_serving, node_ports, port_key, published_ports
 from swarm_manager.core.state.retiring import service_at_port
 from swarm_manager.core.state.snapshot import View
@@ -22,6 +23,8 @@ def port_keys(service: Service) -> set[str]:
 
 def had_other_ports(service: Service) -> bool:
     """Say whether the targets of the service's ports may depend on its tasks."""
+    if service.kept_targets:
+        return True
     return any(revision.spec.endpoint.ports != service.spec.endpoint.ports for revision in service.history)
 
 
@@ -47,7 +50,8 @@ def port_assignment(view: View, network_id: str, key: str) -> PortAssignment | N
 def _targets(view: View, service: Service, port: PortConfig) -> dict[str, int]:
     tasks = view.tasks_of_service(service.id).values()
     serving = [task for task in tasks if is_serving(task) and not view.node_is_gone(task.node_id)]
-    return {task_id: _target_in(service, spec, port) for task_id, spec in specs_of_tasks(service, serving).items()}
+    named = {task_id: _target_in(service, spec, port) for task_id, spec in specs_of_tasks(service, serving).items()}
+    return {task.id: target_of(service, port_key(port), task, named[task.id]) for task in serving}
 
 
 def _target_in(service: Service, spec: ServiceSpec, port: PortConfig) -> int:

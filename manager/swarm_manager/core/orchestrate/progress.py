@@ -37,6 +37,7 @@ from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
 from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
+from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
@@ -71,6 +72,8 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
     if is_job(service.spec):
         return _of_job(view, service, wanted, max(now_ns, view.clock_ns))
     found = _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
+    if found.verdict == found.VERDICT_CONVERGED and (reason := wrong_target(view, service)):
+        found.verdict, found.reason = found.VERDICT_FAILED, reason
     if found.verdict == found.VERDICT_CONVERGED:
         found.anonymous_targets.extend(anonymous_targets(wanted))
     return found

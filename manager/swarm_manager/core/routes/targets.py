@@ -16,6 +16,7 @@ from swarm_manager.core.releases import specs_of_tasks
 from swarm_manager.core.routes.declared import EffectiveRoute, declared
 from swarm_manager.core.routes.held_guards import place_of
 from swarm_manager.core.routes.host_network import may_reach_nodes, reserved_ports
+from swarm_manager.core.routes.kept_targets import target_of
 from swarm_manager.core.routes.memo import KeyedMemo, Memo
 from swarm_manager.core.routes.table import WEB_ROUTE, RouteTable, route_table
 from swarm_manager.core.state.derived import TasksOf
@@ -115,8 +116,17 @@ def _special(view: View, table: RouteTable) -> Iterator[tuple[str, Targets]]:
             targets = _image_targets(view, route) if route.takes_image_port else USUAL
             if old_tasks:
                 targets = _by_release(view, route, own_routes, Targets(weights, targets.ports))
+            if route.id in service.kept_targets:
+                targets = _with_kept_target(view, service, route, targets)
             if targets.weights or targets.ports:
                 yield route.id, targets
+
+
+def _with_kept_target(view: View, service: Service, route: EffectiveRoute, usual: Targets) -> Targets:
+    ports = dict(usual.ports)
+    for task in filter(is_live, view.tasks_of_service(service.id).values()):
+        ports[task.id] = target_of(service, route.id, task, ports.get(task.id, route.route.port))
+    return Targets(usual.weights, _other_ports(route, ports))
 
 
 def _image_targets(view: View, route: EffectiveRoute) -> Targets:
