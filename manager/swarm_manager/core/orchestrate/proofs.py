@@ -86,6 +86,7 @@ class Witnesses:
         before = Sockets(
             ports=sorted(ports),
             reached_ports=sorted(ports & {port for sockets in own + earlier for port in sockets.reached_ports}),
+            decide=all(sockets.decide for sockets in own),
             opened_after_s=max(sockets.opened_after_s for sockets in own),
         )
         service = self._view.services[witnesses[0].service_id]
@@ -113,6 +114,17 @@ def withhold_traffic(txn: PlanningTransaction, service: Service) -> None:
 def is_overdue(task: Task) -> bool:
     """Say whether the task runs, and has not opened its ports within the limit."""
     return is_live(task) and awaits_proof(task) and task.proof.HasField("overdue_at")
+
+
+def lacks_required_port(view: View, service: Service, task: Task) -> bool:
+    """Say whether a new task without a health check has yet to open a port that its clients cannot do without."""
+    if not task.proof.required or was_proven(task):
+        return False
+    # Until it runs, only the tasks before it tell whether its image has a health check.
+    if not awaits_proof(task) and (task.spec.container.healthcheck.test or not task.proof.before.decide):
+        return False
+    named = _named_ports(view, service, task, task.proof.before)
+    return awaited_ports(task.proof, named, task.status.container.sockets).is_indispensable
 
 
 def missing_proof(task: Task) -> str:

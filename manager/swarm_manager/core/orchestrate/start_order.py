@@ -29,6 +29,7 @@ from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.roll_call import RollCall
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
+from swarm_manager.core.orchestrate.unproven_dependencies import unproven_dependency
 from swarm_manager.core.releases import (
     held_revisions,
     is_admitted,
@@ -98,7 +99,8 @@ def update_waits_for(view: View, service: Service) -> str:
     """
     if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    return taken_back(view, service) or _first_missing(view, service.spec.depends_on)
+    reason = taken_back(view, service) or _first_missing(view, service.spec.depends_on)
+    return reason or unproven_dependency(view, service)
 
 
 def _is_replacement(view: View, task: Task) -> bool:
