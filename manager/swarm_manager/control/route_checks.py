@@ -211,9 +211,11 @@ def _is_handed_on(before: View, after: View, conflict: Conflict) -> bool:
 def _refusal(view: View, conflict: Conflict) -> RefusedError:
     claimant, holder = _owner(view, conflict.loser), _owner(view, conflict.holder)
     if conflict.is_about_path:
+        are_siblings = "" != conflict.loser.stack == conflict.holder.stack and claimant != holder
+        how = " (with --remove-orphans or --prune, if the file no longer has one of the two)" if are_siblings else ""
         return RefusedError(
             f"The route {conflict.host}{conflict.loser.route.path} of {claimant} is already a route of {holder}; "
-            "choose another host name or path, or remove that route first."
+            f"choose another host name or path, or remove that route first{how}."
         )
     relation, way = "overlaps one of", "remove that route first"
     if conflict.held == conflict.host:

@@ -11,12 +11,12 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes, overdue_notes
+from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes, overdue_notes, pruned_notes
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.retiring import has_removals_due
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.telling_task import telling_task
-from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_write
+from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_rename, judge_write
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 from swarm_manager.errors import BadRequestError
@@ -67,6 +67,7 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             found.CopyFrom(progress(view, service.id, now_ns, stable_ns))
             means_undone_write = not request.since_version and is_undone(view, service)
             version = min(since, service.spec_version.index - 1) if means_undone_write else since
+            judge_rename(view, service, found, now_ns)
             judge_write(view, service, version, found)
             _add_advice(view, service, found, now_ns)
             if found.verdict == found.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, stable_ns):
@@ -98,6 +99,8 @@ def _add_advice(view: View, service: Service, found: ServiceProgress, now_ns: in
     elif found.verdict == found.VERDICT_FAILED:
         found.notes.extend(held_up_notes(view, service, sees(view)))
         found.notes.extend(overdue_notes(filter(is_wanted, view.tasks_of_service(service.id).values())))
+    if found.verdict in _FAILURES:
+        found.notes.extend(pruned_notes(view, service, sees(view)))
 
 
 def _is_answer(request: WaitServicesRequest, response: WaitServicesResponse) -> bool:

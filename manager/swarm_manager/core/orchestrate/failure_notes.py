@@ -10,6 +10,7 @@ from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK
 from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -45,6 +46,13 @@ def held_up_notes(view: View, failed: Service, is_visible: Callable[[Service], b
     serving = (service for service in stalled if any(map(view.is_ready, view.tasks_of_service(service.id).values())))
     if names := sorted(map(name_of, serving)):
         yield f"Now serving: the earlier version of {', '.join(names)}."
+
+
+def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
+    """Yield a sentence for each service that the failed deploy has reported as removed, and that still works."""
+    for service in filter(is_visible, retiring_after(view, failed.id)):
+        if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
+            yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
 
 
 def _what_serves(view: View, service: Service) -> str:
