@@ -1,4 +1,4 @@
-"""What a user is told after a rename whose new service does not start."""
+"""What a user learns after a rename whose new service does not start."""
 
 import pytest
 from swarm_manager.errors import RefusedError
