@@ -9,6 +9,7 @@ from swarm_api.addresses import split_address
 from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
 from swarm_api.client.readiness import what_is_missing
+from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.doctor_pb2 import Check
 from swarm_api.node_file import NODE_FILE_NAME
 from swarm_api.releases import Release
@@ -99,6 +100,7 @@ class Growth:
         self, connections: Machines, inventory: Inventory, machines: Sequence[Machine], settings: Settings
     ) -> None:
         self._inventory, self._machines, self._settings = inventory, machines, settings
+        self._connections = connections
         self.warnings: list[str] = []  #: those that `init` and `join` have printed
         self._is_new = not inventory.cluster_id
         if self._is_new:
@@ -124,6 +126,7 @@ class Growth:
         for machine in self._machines:
             try:
                 self._check(machine)
+                self._check_copy(machine)
                 self._check_address(machine)
                 prepare[machine] = provision(machine, packages, release, may_install_engine=may_install)
             except MachineError as error:
@@ -164,6 +167,22 @@ class Growth:
         if not facts.node_id and self._inventory.machines.get(machine.name) in self._nodes:
             raise MachineError(
                 f"The cluster still has the node that it once was; run 'swarm-cli cluster remove {machine.name}' first."
+            )
+
+    def _check_copy(self, machine: Machine) -> None:
+        """Tell a machine that was made from a node's disk from that node under another name."""
+        node_id = machine.facts.node_id
+        if not node_id:
+            return
+        recorded, _ = self._connections.reach(
+            [name for name, one in self._inventory.machines.items() if one == node_id]
+        )
+        first = next(one for one in (*recorded, *self._machines) if one.facts.node_id == node_id)
+        if first.facts.identity != machine.facts.identity:
+            # Not `leave`: the copy would leave in the name of the original.
+            raise MachineError(
+                f"It is the same node as {first.name}, so one has a copy of the other's disk; shut the copy down, run "
+                f"'systemctl restart {SYSTEMD_UNIT}' on the original, and add a machine with a fresh system."
             )
 
     def _check_address(self, machine: Machine) -> None:

@@ -13,14 +13,16 @@ from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.releases import node_version
+from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_cli.errors import MachineError, MachinesError
+from swarm_cli.errors import MachineError, MachinesError, NotReadyError
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.packages import Package, install, package_for, version_order
 from swarm_cli.remote.plan import Plan, Say, Step, script_step
+from swarm_cli.render.output import one_line, warn
 
 
 class RollingUpgrade:
@@ -34,6 +36,7 @@ class RollingUpgrade:
         self._connections, self._inventory, self._timeout_s = connections, inventory, timeout_s
         self._packages = [one for one in packages if one.version == self.version]
         self._unlock_key = ""
+        self._awaits_upgraded = False
 
     def plan(self, names: Sequence[str], *, may_downgrade: bool) -> Plan:
         """A stage for each of these machines (none: all) that runs another version; CliError if one cannot change."""
@@ -46,10 +49,14 @@ class RollingUpgrade:
             except MachineError as error:
                 errors[machine.name] = error
         MachinesError.check(errors)
+        # Going back is the remedy for a release that fails, so nothing holds it up.
+        goes_forward = any(version_order(node_version(node)) < version_order(self.version) for node in due)
+        self._awaits_upgraded = goes_forward and not names
         return plan
 
     def run(self, plan: Plan) -> None:
         """Run the plan; it stops at the first node that does not come back."""
+        self._check_upgraded()
         if not plan.stages:  # an earlier command may have been killed after its last node
             self.manager.ask(lambda client: client.upgrade.restore_settings())
             return
@@ -58,6 +65,26 @@ class RollingUpgrade:
             self._unlock_key = self.manager.ask(lambda client: client.unlock_key())
         with self.manager.ask(lambda client: client.upgrade).tolerating_restarts():
             plan.run()
+
+    def _check_upgraded(self) -> None:
+        """A node at which an earlier run stopped may have the version, and so be in no plan, and still not work."""
+        problems = self.manager.ask(self._problems_of_upgraded)
+        if not problems:
+            return
+        warn(problems)
+        if self._awaits_upgraded:
+            try:
+                self.manager.wait(self._problems_of_upgraded, self._timeout_s, lambda _: None)
+            except NotReadyError as error:
+                raise NotReadyError(
+                    f"{error} No further machine was upgraded; repair that, go back with --package, or name the "
+                    "machines to upgrade anyway."
+                ) from error
+
+    def _problems_of_upgraded(self, client: Client) -> str:
+        upgraded = (node for node in client.nodes.list() if node_version(node) == self.version and not has_left(node))
+        problems = (what_is_missing(client.connection, node.id) for node in upgraded)
+        return one_line(" ".join(filter(None, problems)))
 
     def _check(self, machine: Machine, node: Node, *, may_downgrade: bool) -> None:
         if machine.facts.node_id != node.id:

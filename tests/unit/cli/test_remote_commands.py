@@ -331,6 +331,18 @@ def test_add_refuses_machines_about_which_the_cluster_disagrees(pair: Site, swar
     assert "n2: The cluster still has the node that it once was; run 'swarm-cli cluster remove n2'" in done.err
 
 
+def test_a_copy_of_a_nodes_disk_is_not_taken_for_that_node(pair: Site, swarm: Run) -> None:
+    pair.machine("other")
+    shutil.copy(pair.folder / "n2" / "node.json", pair.folder / "other")
+    for command in ("add other", "up n1 other n2"):
+        done = swarm("cluster", *command.split())
+        assert (done.code, "other: It is the same node as n2" in done.err) == (1, True)
+        assert list(Inventory.load("default").machines) == ["n1", "n2"]
+    pair.machine("other", identity="n2")  # only another name
+    assert swarm("cluster", "add", "other").code == 0
+    assert list(Inventory.load("default").machines) == ["n1", "other"]
+
+
 def test_up_says_ready_only_after_the_probes_pass(pair: Site, swarm: Run) -> None:
     pair.doctor.findings["n2"] = [CLOSED, NARROW]
     failed = swarm("cluster", "up", "n1", "n2")
@@ -497,6 +509,20 @@ def test_an_upgrade_stops_at_a_node_that_does_not_come_back_and_continues_later(
     done = swarm("cluster", "upgrade")
     assert (done.code, pair.ran("n1"), pair.ran("n2")) == (0, [], [])
     assert f"All machines run Raftswarm {NEXT}." in done.out and "'swarm-cli cluster finalize'" in done.out
+
+
+def test_a_second_run_does_not_pass_an_upgraded_node_that_does_not_work(pair: Site, swarm: Run) -> None:
+    pair.reports("n1", NEXT)
+    node = pair.cluster.node("n1")
+    node.description.engine_error = "Docker does not answer."
+    pair.cluster.put(node)
+    done = swarm("cluster", "upgrade", pair.package(NEXT), NO_WAIT)
+    assert (done.code, "No further machine was upgraded" in done.err, pair.ran("n2")) == (4, True, [])
+    swarm("cluster", "upgrade", "n2", NO_WAIT)
+    assert "raftswarm.deb" in pair.ran("n2")[-1]
+    pair.reports("n2", NEXT)
+    done = swarm("cluster", "upgrade")
+    assert (done.code, "Warning: Node n1 cannot run tasks" in done.err) == (0, True)
 
 
 def test_an_upgrade_changes_no_machine_unless_it_can_change_all(pair: Site, swarm: Run) -> None:
