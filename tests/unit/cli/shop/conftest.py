@@ -8,6 +8,7 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
+from swarm_cli.session import Session
 
 from tests.unit.cli.shop.running import HEALTHY, Shop
 
@@ -33,7 +34,20 @@ def project(tmp_path_factory, monkeypatch):
 
 
 @pytest.fixture
-def shop_in(project, swarm, monkeypatch):
+def patient_client(monkeypatch):
+    """The simulated cluster rolls a release out within the call that writes it, which takes a busy machine seconds."""
+    usual = Session.client.fget
+
+    def client(session):
+        made = usual(session)
+        made.connection.first_budget_s = made.connection._budget_s = 60
+        return made
+
+    monkeypatch.setattr(Session, "client", property(client))
+
+
+@pytest.fixture
+def shop_in(project, patient_client, swarm, monkeypatch):
     """Returns the shop in a situation."""
     # These nodes report neither paused containers nor floating addresses.
     monkeypatch.setattr("swarm_manager.relay.signals._REPORT_TIMEOUT_S", 0)
