@@ -36,7 +36,9 @@ class Progress:
 
     def is_done(self, step: Step, *, accept_skips: bool) -> bool:
         result = self.result(step)
-        return result is not None and result.suffices(accept_skips=accept_skips)
+        if result is None or not result.suffices(accept_skips=accept_skips):
+            return False
+        return all((self.files / name).exists() for name in result.files)  # people delete large files from a cache
 
     @contextmanager
     def locked(self) -> Iterator[int]:
@@ -55,9 +57,11 @@ class Progress:
         failures = before.earlier_failures + before.has_failed if before else 0
         report = self._path(step, "xml")
         report.unlink(missing_ok=True)
+        earlier_files = self._file_times()
         began = time.monotonic()
         code = self._execute(step, [f"--junitxml={report}"] if step.is_pytest else [], lock)
         result = Result(has_failed=code != 0, seconds=round(time.monotonic() - began), earlier_failures=failures)
+        result.files = sorted(name for name, _ in self._file_times().items() - earlier_files.items())
         if step.is_pytest:
             result.count_tests(report)
         self.clone.require_unchanged()
@@ -69,6 +73,9 @@ class Progress:
 
     def log(self, step: Step) -> Path:
         return self._path(step, "log")
+
+    def _file_times(self) -> dict[str, int]:
+        return {file.name: file.stat().st_ctime_ns for file in self.files.iterdir()}
 
     def _execute(self, step: Step, arguments: Sequence[str], lock: int) -> int:
         with self.log(step).open("a") as log:

@@ -17,6 +17,7 @@ class Result:
     earlier_failures: int
     passed_tests: int = 0
     skips: list[str] = field(default_factory=list)
+    files: list[str] = field(default_factory=list)  #: the names of those that it built
 
     def count_tests(self, report: Path) -> None:
         """Read pytest's JUnit report. Without a test in it, the step has failed, whatever its exit code."""

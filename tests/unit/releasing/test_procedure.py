@@ -65,6 +65,16 @@ def test_a_release_has_a_tag_and_files_with_checksums_and_can_be_repeated(projec
     assert project.runs() == ["build"]
 
 
+def test_a_package_that_was_deleted_from_the_cache_is_built_again(project):
+    package = project.progress().files / "a.deb"
+    steps = [step("build", f"echo content >'{package}'"), step("test")]
+    run_steps(project.progress(), steps)
+    package.unlink()
+    release(project.progress(), steps)
+    assert project.shell("cat dist/release/a.deb") == "content\n"
+    assert project.runs() == ["build", "test", "build"]
+
+
 def test_a_failure_prevents_the_tag_and_only_that_step_runs_again(project):
     steps = [step("a"), step("b", "test -e ../mended"), step("c")]
     with pytest.raises(ReleaseError, match=r"b\.log"):
