@@ -185,6 +185,8 @@ def explain(output: str) -> MachineError:
         return MachineError(
             f"Another program still uses apt after {APT_WAIT_S // 60} minutes ({last_line(locked[0])}); let it finish."
         )
+    if "E: Could not read meta data from" in output:
+        return MachineError("The package is damaged or cut short; download or build it again.")
     if wrong := _WRONG_VERSION.search(output):
         return MachineError(
             f"A package needs {wrong[1]}, and its system has {wrong[2]}; use another release of the system, or run "

@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_cli.errors import MachineError
 from swarm_cli.remote.machine import Machine
 from swarm_cli.remote.manager import RemoteManager
+from swarm_cli.remote.ssh import host_of
 from swarm_cli.render.output import one_line
 
 #: The checks of the paths between nodes.
@@ -39,7 +40,16 @@ def measure(manager: RemoteManager, machines: Sequence[Machine], ignored: Collec
         nodes = [node for node in client.nodes.list() if node.id in named or node.status.state == NODE_STATE_READY]
         checks = [check for answer in client.check_nodes(node.id for node in nodes) for check in answer.checks]
         machine_names = {node_name(node): named[node.id] for node in nodes if node.id in named}
-        return judge(checks, machine_names, ignored, is_encrypted=client.cluster().spec.encrypted_overlays)
+        verdict = judge(checks, machine_names, ignored, is_encrypted=client.cluster().spec.encrypted_overlays)
+        closed = {node.id: node for node in nodes if node_name(node) in _closed_nodes(checks)}
+        for machine in machines:
+            node = closed.get(machine.facts.node_id)
+            if node and machine.name in verdict.errors and _may_be_hidden(machine, node.status.address):
+                verdict.errors[machine.name] = MachineError(
+                    f"{verdict.errors[machine.name]} If NAT hides that address from the other nodes, give "
+                    f"--advertise-address {machine.name}=PUBLIC_IP."
+                )
+        return verdict
 
     try:
         verdict = manager.ask(probe)
@@ -48,23 +58,39 @@ def measure(manager: RemoteManager, machines: Sequence[Machine], ignored: Collec
         return Verdict(warnings=[f"The network between the machines was not checked. {error}"])
 
 
+def _closed_nodes(checks: Iterable[Check]) -> set[str]:
+    failed = (check for check in checks if check.result == Check.RESULT_FAILURE)
+    return {check.node for check in failed if check.subject == Check.SUBJECT_REACHABLE}
+
+
+def _may_be_hidden(machine: Machine, advertised: str) -> bool:
+    """Return whether the machine advertises an address of its own, while ssh reaches it by something else."""
+    own = machine.facts.interface_addresses
+    return advertised in own and host_of(machine.name) not in own
+
+
 def judge(
     checks: Sequence[Check], machine_names: dict[str, str], ignored: Collection[str], *, is_encrypted: bool
 ) -> Verdict:
     """Sort the checks into errors and warnings. `machine_names` has the command's machines, by their nodes' names."""
     decisive = {subject for subject in PROBES if label(Check.Subject, subject) not in ignored}
     failed = [check for check in checks if check.result == Check.RESULT_FAILURE]
-    closed_nodes = {check.node for check in failed if check.subject == Check.SUBJECT_REACHABLE}
+    closed_nodes = _closed_nodes(checks)
     opens_own_tunnels = is_encrypted and len(closed_nodes) == 1  # as a worker behind NAT does
     if opens_own_tunnels or "firewall" in ignored:
         decisive.discard(Check.SUBJECT_REACHABLE)
 
     fatal = [check for check in failed if check.subject in decisive and check.node in machine_names]
+    other_nodes = {check.node for check in checks} - machine_names.keys()
+    # Only the receiver reports a lost probe. With encryption, the other nodes can open the tunnels.
+    is_shut_out = bool(machine_names) and other_nodes <= closed_nodes and not is_encrypted
+    if is_shut_out and not fatal and Check.SUBJECT_REACHABLE in decisive:
+        fatal = [check for check in failed if check.subject == Check.SUBJECT_REACHABLE]
     unsure = [check for check in checks if check.result == Check.RESULT_WARNING and check.subject in PROBES]
     verdict = Verdict()
-    for node, name in machine_names.items():
+    for node in (*machine_names, *sorted(other_nodes)):
         if own := [check for check in fatal if check.node == node]:
-            verdict.errors[name] = MachineError(described(own))
+            verdict.errors[machine_names.get(node, one_line(node))] = MachineError(described(own))
     for check in sorted([*failed, *unsure], key=lambda check: check.node):
         if check not in fatal:
             name = machine_names.get(check.node, check.node)

@@ -71,20 +71,29 @@ class RollingUpgrade:
         problems = self.manager.ask(self._problems_of_upgraded)
         if not problems:
             return
-        warn(problems)
+        warn(one_line(" ".join(problems.values())))
         if self._awaits_upgraded:
+            # A machine that is switched off says nothing about the release.
+            names = [name for name, node_id in self._inventory.machines.items() if node_id in problems]
+            reached, _ = self._connections.reach(names)
+            awaited = {machine.facts.node_id for machine in reached}
+
+            def missing(client: Client) -> str:
+                left = self._problems_of_upgraded(client)
+                return one_line(" ".join(problem for node_id, problem in left.items() if node_id in awaited))
+
             try:
-                self.manager.wait(self._problems_of_upgraded, self._timeout_s, lambda _: None)
+                self.manager.wait(missing, self._timeout_s, lambda _: None)
             except NotReadyError as error:
                 raise NotReadyError(
                     f"{error} No further machine was upgraded; repair that, go back with --package, or name the "
                     "machines to upgrade anyway."
                 ) from error
 
-    def _problems_of_upgraded(self, client: Client) -> str:
+    def _problems_of_upgraded(self, client: Client) -> dict[str, str]:
         upgraded = (node for node in client.nodes.list() if node_version(node) == self.version and not has_left(node))
-        problems = (what_is_missing(client.connection, node.id) for node in upgraded)
-        return one_line(" ".join(filter(None, problems)))
+        problems = {node.id: what_is_missing(client.connection, node.id) for node in upgraded}
+        return {node_id: problem for node_id, problem in problems.items() if problem}
 
     def _check(self, machine: Machine, node: Node, *, may_downgrade: bool) -> None:
         if machine.facts.node_id != node.id:

@@ -19,7 +19,7 @@ from swarm_api.client.access import context, current_context
 from swarm_api.control_pb2 import RemoveNodeRequest
 from swarm_api.defaults import RUN_DIR, STATE_DIR
 from swarm_api.releases import RELEASE, VERSION
-from swarm_api.types_pb2 import NodeRole
+from swarm_api.types_pb2 import NODE_STATE_DOWN, NodeRole
 from swarm_cli.errors import MachineError
 from swarm_cli.remote import manager
 from swarm_cli.remote.inventory import Inventory
@@ -355,6 +355,23 @@ def test_up_says_ready_only_after_the_probes_pass(pair: Site, swarm: Run) -> Non
     assert "The cluster is ready" in swarm("cluster", "up", "n1", "n2").out
 
 
+def test_add_names_the_option_for_a_machine_that_nat_may_hide(pair: Site, swarm: Run) -> None:
+    node = pair.cluster.node("n2")
+    node.status.address = "192.0.2.2"
+    pair.cluster.put(node)
+    pair.doctor.findings["n2"] = [CLOSED]
+    pair.machine("n2", addresses="192.0.2.2")
+    assert "--advertise-address n2=PUBLIC_IP" in swarm("cluster", "add", "n2").err
+    pair.machine("n2", addresses="192.0.2.2 127.0.0.1")  # where ssh reaches it
+    assert "--advertise-address" not in swarm("cluster", "add", "n2").err
+
+
+def test_a_package_that_apt_cannot_read_is_called_damaged(site: Site, swarm: Run) -> None:
+    site.machine("n1", **BARE)
+    site.fault("n1", "apt-get", "echo 'E: Could not read meta data from /var/cache/raftswarm.deb'; exit 100")
+    assert "The package is damaged" in swarm("cluster", "up", "n1", site.package(VERSION)).err
+
+
 def test_an_ignored_probe_warns_and_does_not_reach_join(pair: Site, swarm: Run) -> None:
     pair.machine("n3")
     pair.cluster.add_node("n3")
@@ -523,6 +540,17 @@ def test_a_second_run_does_not_pass_an_upgraded_node_that_does_not_work(pair: Si
     pair.reports("n2", NEXT)
     done = swarm("cluster", "upgrade")
     assert (done.code, "Warning: Node n1 cannot run tasks" in done.err) == (0, True)
+
+
+def test_an_upgraded_worker_that_is_switched_off_holds_up_no_upgrade(pair: Site, swarm: Run) -> None:
+    pair.reports("n2", NEXT)
+    node = pair.cluster.node("n2")
+    node.status.state = NODE_STATE_DOWN
+    pair.cluster.put(node)
+    shutil.rmtree(pair.folder / "n2")
+    done = swarm("cluster", "upgrade", pair.package(NEXT), NO_WAIT)
+    assert "Warning: The daemon of n2 is not connected" in done.err
+    assert "raftswarm.deb" in pair.ran("n1")[-1]
 
 
 def test_an_upgrade_changes_no_machine_unless_it_can_change_all(pair: Site, swarm: Run) -> None:
