@@ -63,12 +63,8 @@ def parse_duration(text: str | float) -> Duration:
 
 
 def parse_wait(text: str | float) -> Duration:
-    """Parse how long to wait for something. It needs a unit, except for 0, which `off` and `false` also mean."""
-    written = str(text).strip().lower()
-    wait = Duration() if written in ("off", "false") else parse_duration(written)
-    if wait.ToNanoseconds() and written[-1].isdigit():
-        raise ValueError(f"{written!r} has no unit: write something like 10m or 90s.")
-    return wait
+    """Parse how long to wait for something. `off` and `false` mean 0."""
+    return Duration() if str(text).strip().lower() in ("off", "false") else parse_duration(text)
 
 
 def parse_age(text: str) -> Duration:
