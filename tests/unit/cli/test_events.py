@@ -102,7 +102,7 @@ def test_json_has_stable_names(cluster: ServedCluster, swarm: Run) -> None:
     assert found.pop("at").startswith("20")
     assert found.pop("version") > 1
     assert found == {
-        "position": 7,
+        "position": 6,
         "severity": "info",
         "type": "task",
         "event": "start",
