@@ -30,6 +30,7 @@ CLUSTER_TIMES = frozenset(
         "Proof.proven_at",
         "Restoration.nodes_due",
         "Restoration.restored_at",
+        "Retiring.asked_at",
         "ScheduledRun.ended_at",
         "ScheduledRun.started_at",
         "Service.rebalance_asked_at",
