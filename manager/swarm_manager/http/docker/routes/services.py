@@ -75,7 +75,8 @@ async def create_service(call: Call) -> Response:
 
 @routes.post(
     "/services/{id}/update",
-    differs="Keeps the settings that Docker lacks, such as routes. A job runs again only if its containers change.",
+    differs="Keeps the settings that Docker lacks, such as routes. Sending back the default `FailureAction` does not "
+    "count as naming `pause`. A job runs again only if its containers change.",
 )
 async def update_service(call: Call) -> Response:
     """Give a service another spec, or its previous one."""
