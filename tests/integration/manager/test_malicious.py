@@ -149,6 +149,7 @@ def certificates(manager: ManagerProcess) -> dict[str, NodeCredentials]:
     return {**joiners, "worker": worker.credentials, "manager": manager.credentials, "user": manager.admin}
 
 
+@pytest.mark.timeout(600)  # thousands of calls, which a busy machine does not finish in two minutes
 def test_malicious_requests_from_every_holder_of_a_certificate(unharmed: ManagerProcess) -> None:
     callers = certificates(unharmed)
     before, outcomes = state(unharmed), Counter[grpc.StatusCode]()

@@ -290,6 +290,9 @@ async def test_a_plan_in_several_entries_shares_no_budget_with_a_request(
     """The request is decided after the plan's first entry, which has stopped no task yet."""
     simulated = members()
     release(simulated)
+    simulated.plan_until_done()
+    while simulated.step_workers():  # the next plan finds the successor prepared
+        pass
     request = []
 
     async def propose(entry: Any, _term: int) -> Any:
