@@ -178,7 +178,8 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
 def _is_evicted(view: View, rules: NodeRules, task: Task) -> bool:
     """Say whether a task that must leave does so because of its node, rather than a new placement of its service."""
     node = view.nodes[task.node_id]
-    if node.spec.availability == NODE_AVAILABILITY_DRAIN or task.id in node.forced_task_ids or rules.keep_task(node, task):
+    is_ordered = node.spec.availability == NODE_AVAILABILITY_DRAIN or task.id in node.forced_task_ids
+    if is_ordered or rules.keep_task(node, task):
         return True
     return not NodeRules(Service(spec=ServiceSpec(task=task.spec))).allow(node)
 
