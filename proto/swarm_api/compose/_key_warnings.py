@@ -104,6 +104,8 @@ def _doubt(path: list[str], value: Any) -> str | None:
             return "is 0, so every run is late and is skipped; remove it for no deadline."
         case ["x-backup", "timeout" | "restore_after"] | ["x-schedule", "starting_deadline"] if is_number:
             return f"has no unit, so it is read as {text} seconds; write {text}s, {text}m or {text}h."
+        case ["x-listen-timeout"] if is_number and float(text):
+            return f"has no unit, so it is read as {text} seconds; write {text}s or {text}m."
         case ["x-routes", "max_body_size"] if is_number and 0 < float(text) < _SMALL_BODY_BYTES:
             return f"has no unit, so it is read as {text} bytes; write {text}k or {text}m."
         case ["x-routes"] | ["x-routes", "host" | "hosts"] if text in _SWITCH_WORDS:
