@@ -21,11 +21,11 @@ from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.schedule.pipeline import (
     fits_without,
-    lacks_only_addresses,
     outgoing_task,
     place,
     waits_for_node,
 )
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -36,7 +36,7 @@ def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
     if task.status.state == TASK_STATE_READY:
         return not view.node_is_gone(task.node_id)
     if needs_address_of(view, task, outgoing):
-        return fits_without(view, task, outgoing) or lacks_only_addresses(view, task)
+        return fits_without(view, task, outgoing) or _lacks_only_addresses(view, task)
     return waits_for_node(task) and _trades_places(view, task, outgoing)
 
 
@@ -63,6 +63,18 @@ def claim_for_start(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bo
     return True
 
 
+def _trial(view: View) -> PlanningTransaction:
+    """Return a transaction that is never committed. Placing a task in it may take ids for its volumes."""
+    return PlanningTransaction(view, timestamp(view.clock_ns), (f"trial{number}" for number in count()))
+
+
+def _lacks_only_addresses(view: View, task: Task) -> bool:
+    """Say whether some node could take the task, if its networks had room for it and for that node."""
+    detached = copy_of(task)
+    detached.ClearField("networks")
+    return bool(place(_trial(view), [detached]))
+
+
 def _trades_places(view: View, task: Task, outgoing: Task) -> bool:
     """Say whether the task is one of several successors that all fit once their outgoing tasks have stopped."""
     waiting = filter(waits_for_node, view.unassigned.values())
@@ -78,7 +90,7 @@ def _trades_places(view: View, task: Task, outgoing: Task) -> bool:
 
 def _fitting_together(view: View, pairs: list[tuple[Task, Task]]) -> list[tuple[Task, Task]]:
     """End all outgoing tasks on trial, and return the pairs whose successors get a node then."""
-    trial = PlanningTransaction(view, timestamp(view.clock_ns), (f"trial{number}" for number in count()))
+    trial = _trial(view)
     for _, old in pairs:
         trial.set_status(trial.set_desired(old, TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN, "")
     placed = {task.id for task in place(trial, [new for new, _ in pairs])}

@@ -40,7 +40,7 @@ from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.schema1 import waiting_for
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
+from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.core.state.transaction import Transaction
 
 #: How long a task's failure counts against its node.
@@ -328,13 +328,6 @@ def fits_without(view: View, task: Task, other: Task) -> bool:
     """Whether the node of the other task could take the task if that one had ended."""
     facts = view.facts.get(other.node_id)
     return facts is not None and not facts.refusal and _has_room_without(view, task, other)
-
-
-def lacks_only_addresses(view: View, task: Task) -> bool:
-    """Say whether some node could take the task, if its networks had room for it and for that node."""
-    detached = copy_of(task)
-    detached.ClearField("networks")
-    return bool(place(PlanningTransaction(view, timestamp(view.clock_ns), iter(())), [detached]))
 
 
 def _has_room_without(view: View, task: Task, other: Task) -> bool:
