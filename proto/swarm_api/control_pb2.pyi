@@ -4256,12 +4256,15 @@ class StackChange(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    DEFERRED_FIELD_NUMBER: _builtins.int
     kind: _objects_pb2.ObjectKind.ValueType
     id: _builtins.str
     name: _builtins.str
     action: Global___StackChange.Action.ValueType
     changed: _builtins.str
     """of an object that is updated: the first fields that differ"""
+    deferred: _builtins.bool
+    """a removed service runs on until the deploy has succeeded, or needs its place"""
     @_builtins.property
     def before(self) -> _specs_pb2.ServiceSpec:
         """In a dry run, of a service that the caller may see. The specs have names in place of ids."""
@@ -4286,10 +4289,11 @@ class StackChange(_message.Message):
         after: _specs_pb2.ServiceSpec | None = ...,
         tasks: _abc.Iterable[Global___TaskChange] | None = ...,
         fields: _abc.Iterable[Global___FieldDiff] | None = ...,
+        deferred: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "fields", b"fields", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "deferred", b"deferred", "fields", b"fields", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

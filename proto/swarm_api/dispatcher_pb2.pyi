@@ -353,6 +353,7 @@ class ServiceAssignment(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     SESSION_AFFINITY_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
+    LEAVING_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     network_id: _builtins.str
     name: _builtins.str
@@ -362,6 +363,8 @@ class ServiceAssignment(_message.Message):
     stack: _builtins.str
     """whose names it shares; empty: none"""
     session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType
+    leaving: _builtins.bool
+    """it has these names only until its deploy has succeeded"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """further names: the name within the stack, aliases of the attachment"""
@@ -381,10 +384,11 @@ class ServiceAssignment(_message.Message):
         stack: _builtins.str = ...,
         session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType = ...,
         ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
+        leaving: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "name", b"name", "network_id", b"network_id", "ports", b"ports", "service_id", b"service_id", "session_affinity", b"session_affinity", "stack", b"stack", "virtual_ip", b"virtual_ip"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "leaving", b"leaving", "name", b"name", "network_id", b"network_id", "ports", b"ports", "service_id", b"service_id", "session_affinity", b"session_affinity", "stack", b"stack", "virtual_ip", b"virtual_ip"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -743,6 +743,7 @@ class NetworkAttachment(_message.Message):
     ALIASES_FIELD_NUMBER: _builtins.int
     IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
     UNCLAIMED_FIELD_NUMBER: _builtins.int
+    OF_LATER_RELEASE_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     address: _builtins.str
     """the task's address in it, without prefix length"""
@@ -750,6 +751,8 @@ class NetworkAttachment(_message.Message):
     """empty: the network has IPv4 only"""
     unclaimed: _builtins.bool
     """a standalone container that does not run was created with this address, which another has now"""
+    of_later_release: _builtins.bool
+    """the task's own release lacks this network, but services that it could reach have moved there"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -760,10 +763,11 @@ class NetworkAttachment(_message.Message):
         aliases: _abc.Iterable[_builtins.str] | None = ...,
         ipv6_address: _builtins.str = ...,
         unclaimed: _builtins.bool = ...,
+        of_later_release: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id", "unclaimed", b"unclaimed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id", "of_later_release", b"of_later_release", "unclaimed", b"unclaimed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1984,7 +1988,7 @@ class Retiring(_message.Message):
 
     @_builtins.property
     def data_heirs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the new services that get its volumes; it goes when one is prepared"""
+        """the new services that get its data; it goes when one is prepared"""
 
     def __init__(
         self,
