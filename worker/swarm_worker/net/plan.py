@@ -69,6 +69,7 @@ class ServiceView:
     stack: str = ""
     affinity: bool = False  # connections from one client address go to one endpoint while it serves
     ports: tuple[tuple[str, str, int], ...] = ()  # (name, protocol, port of the container) of those with a name
+    leaving: bool = False  # it has its names here only until its deploy has succeeded
 
 
 @dataclass(frozen=True, order=True)
@@ -408,9 +409,17 @@ class _NetworkBuilder:
                 aliases = tuple(sorted(set(service.aliases)))
                 virtual_ip = _address(service.virtual_ip) if service.virtual_ip else ""
                 affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
-                self.services.append(
-                    ServiceView(service.service_id, service.name, aliases, virtual_ip, service.stack, affinity, ports)
+                view = ServiceView(
+                    service.service_id,
+                    service.name,
+                    aliases,
+                    virtual_ip,
+                    service.stack,
+                    affinity,
+                    ports,
+                    service.leaving,
                 )
+                self.services.append(view)
 
     def view(self, node_id: str, source: tuple[bytes, ...]) -> NetworkView:
         network = self.network

@@ -235,6 +235,7 @@ def _service(view: View, network: Network, service_id: str) -> Assignment | None
         ports=[port for port in service.spec.endpoint.ports if port.name],
         virtual_ip=next((v.address for v in service.endpoint.virtual_ips if v.network_id == network.id), ""),
         session_affinity=service.spec.endpoint.session_affinity,
+        leaving=all(joined.target != network.id for joined in service.spec.task.networks),
     )
     return Assignment(service=item)
 

@@ -201,6 +201,16 @@ def test_the_resolver_of_another_node_knows_what_it_can_say_for_certain(zones: Z
     assert all(zones.find("10.128.1.1", SHOP, name).is_certain for name in ("rr", "nobody", "example.org"))
 
 
+def test_another_nodes_resolver_is_not_certain_of_a_name_that_leaves_its_network():
+    leaving = service("red", "shop_db", "10.128.1.101", "db", stack="shop")
+    leaving.service.leaving = True
+    members = [endpoint("red", "shop_db", 1, "10.128.1.21"), endpoint("red", "shop_web", 1, SHOP, OTHER)]
+    zones = zones_of(plan(network("red", 1), leaving, service("red", "shop_web", stack="shop"), *members))
+    found = zones.find("10.128.1.1", SHOP, "db")
+    assert found.addresses == ["10.128.1.101"]
+    assert not found.is_certain
+
+
 def test_a_plain_container_takes_no_name_or_address_of_others() -> None:
     claims = [
         PlainContainer(address="10.128.1.130", names=["Tool", "web", "db", "example.com"]),

@@ -79,6 +79,7 @@ def _service(network: NetworkView, service: ServiceView, unready: Sequence[Endpo
         unproven_tasks=_slots([endpoint for endpoint in unready if endpoint.unproven]),
         unready_hosts=_hosts(name, unready),
         ports={f"_{port_name.lower()}._{protocol}": port for port_name, protocol, port in service.ports},
+        leaving=service.leaving,
     )
 
 

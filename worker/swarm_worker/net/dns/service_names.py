@@ -47,6 +47,7 @@ class Service:
     unready_tasks: Mapping[str, str] = field(default_factory=dict)  # like `tasks`
     unready_hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)  # like `hosts`
     unproven_tasks: Mapping[str, str] = field(default_factory=dict)  # some of `unready_tasks`
+    leaving: bool = False  # its names in this network are about to go
 
     def tasks_for(self, asker: str) -> Mapping[str, str]:
         """Return the members that a task of the service with this full name finds."""
@@ -127,6 +128,10 @@ class ServiceNames:
             has_one_address = service.virtual_ip and not name.startswith(f"{_TASKS}.")
             found += [(target, service.ports[port]) for target in ([service.name] if has_one_address else tasks)]
         return found if services else None
+
+    def services_meant(self, name: str, stack: str, scope: Scope) -> Sequence[Service]:
+        """Return the services that a name such as `web` or `tasks.web` means as a whole."""
+        return self._services(name, stack, scope) or self._services(name.removeprefix(f"{_TASKS}."), stack, scope)
 
     def _services(self, name: str, stack: str, scope: Scope) -> Sequence[Service]:
         if not name:

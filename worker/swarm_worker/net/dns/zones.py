@@ -160,17 +160,41 @@ class Zones:
         if ipv6:
             networks = sorted(networks, key=lambda network: network not in self._dual_stacks)
         for scope in scopes:
-            for network in networks:
+            for first in networks:
+                network, is_best = self._best_network(first, networks, service or name, stack, scope)
+                is_certain = is_best and scope is Scope.OWN_STACK
                 ports = self._names[network].find_port(port, service, stack, scope, asker) if port else None
                 if ports is not None:
-                    return Lookup(Verdict.PORTS, ports=ports, is_certain=scope is Scope.OWN_STACK)
+                    return Lookup(Verdict.PORTS, ports=ports, is_certain=is_certain)
                 addresses = self._names[network].find(name, stack, scope, asker)
                 if addresses is not None:
                     if ipv6:
                         subnets = self._dual_stacks.get(network)
                         addresses = list(map(subnets.ipv6, addresses)) if subnets else []
-                    return Lookup(Verdict.ANSWER, addresses, is_certain=scope is Scope.OWN_STACK)
+                    return Lookup(Verdict.ANSWER, addresses, is_certain=is_certain)
         return None
+
+    def _best_network(
+        self, first: str, networks: Sequence[str], name: str, stack: str, scope: Scope
+    ) -> tuple[str, bool]:
+        """Choose where the client reaches the service that it finds in the network `first`.
+
+        A deploy adds a network before any task is there, and takes one away later.  Clients may keep an address for
+        good, so one that stays counts most.  Also return whether no further network could be better.
+        """
+
+        def services_in(network: str) -> Sequence[Service]:
+            return self._names[network].services_meant(name, stack, scope)
+
+        def drawbacks(network: str) -> tuple[bool, bool]:
+            services = services_in(network)
+            return all(service.leaving for service in services), not any(service.tasks for service in services)
+
+        meant = {service.name for service in services_in(first)}
+        if not meant or not any(drawbacks(first)):
+            return first, True
+        alike = (key for key in networks if {service.name for service in services_in(key)} == meant)
+        return min(alike, key=drawbacks), False
 
     def _owner(self, networks: Sequence[str], name: str) -> Lookup | None:
         address = _address_in(name)
