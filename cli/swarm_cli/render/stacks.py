@@ -46,6 +46,8 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
         action = Cell(done if is_done else _NOT_DONE.get(change.action, done), _COLORS.get(change.action, "dim"))
         is_service = change.kind == ObjectKind.OBJECT_KIND_SERVICE
         changed = ", ".join(map(key_of, change.changed.split(", "))) if is_service else change.changed
+        if change.deferred:
+            action, changed = Cell("Removing", "yellow"), "it runs until the new release can take over"
         table.add(action, label(ObjectKind, change.kind), change.name, changed)
     return table
 

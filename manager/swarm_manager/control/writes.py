@@ -29,7 +29,9 @@ from weakref import WeakKeyDictionary
 
 from google.protobuf.message import Message
 from swarm_api._write_versions import VersionedReply
+from swarm_api.control_pb2 import DeployStackResponse
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
+from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
@@ -83,6 +85,7 @@ async def write(
             builder.amend(service)
         for service in defer_removals(snapshot, builder.change_set, builder.deployed_stack, builder.now):
             builder.amend(service)
+            _note_if_deferred(decided, service)
         return builder, _with_version(decided, snapshot.index)
 
     conflict: Conflict | None = None
@@ -115,6 +118,13 @@ async def write(
     if conflict is None:
         raise VersionConflictError("Others keep changing what this request is about; try again.")
     raise VersionConflictError(conflict.reason) if conflict.stale else RefusedError(conflict.reason)
+
+
+def _note_if_deferred(reply: Message, service: Service) -> None:
+    """Let a deploy's reply say that a service which it has removed still runs."""
+    if isinstance(reply, DeployStackResponse) and service.retiring.pruned:
+        for change in reply.changes:
+            change.deferred |= change.id == service.id
 
 
 async def rehearse(store: Store, decide: Decide[M]) -> M:
