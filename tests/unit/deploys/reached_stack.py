@@ -10,14 +10,16 @@ from typing import Any
 import yaml
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
-from swarm_api.control_pb2 import WaitServicesRequest
+from swarm_api.control_pb2 import DeployStackResponse, WaitServicesRequest
 from swarm_api.kinds import NETWORK, name_of
 from swarm_api.routing._precedence import claims_by_key, routes_by_site, winner
+from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import copy_of, is_live, is_serving
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.leader.revision_judge import with_outcome
 from swarm_worker.core.proxy.backends import servers_of
+from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.plan import make_plan
 
 from tests.data_safety.manager import Manager
@@ -38,11 +40,12 @@ class ReachedStack(SimulatedCluster):
     def host_of(self, node_id: str) -> None:
         """No node answers questions about its disk."""
 
-    def deploy(self, services: dict[str, Any], **sections: Any) -> None:
+    def deploy(self, services: dict[str, Any], **sections: Any) -> DeployStackResponse:
         file = self.folder / "compose.yaml"
         file.write_text(yaml.safe_dump({"services": services, **sections}))
-        self.request(convert(load([str(file)], environ={}), "s", prune=True).request)
+        response = self.request(convert(load([str(file)], environ={}), "s", prune=True).request)
         self.now_ns += SECOND_NS
+        return response
 
     def up(self, services: dict[str, Any], **sections: Any) -> None:
         self.deploy(services, **sections)
@@ -54,14 +57,28 @@ class ReachedStack(SimulatedCluster):
             if judged := with_outcome(self.snapshot, stack, self.now_ns):
                 self.put(judged)
 
-    def listen(self, image: str, *ports: int) -> None:
-        """Report the image's tasks as running, without a health check."""
+    def listen(self, image: str, *ports: int, service: str = "") -> None:
+        """Report the image's tasks as running, without a health check. By default those of all services are meant."""
         for task in self.tasks_with(image):
+            if service not in ("", task.service_annotations.name):
+                continue
             self.worker.states[task.id] = TASK_STATE_RUNNING
             news = report(task.id, TASK_STATE_RUNNING)
             news.status.container.sockets.decide = True
             news.status.container.sockets.ports.extend(ports)
             self._report("n1", [news])
+
+    def allow_everything(self) -> None:
+        cluster = copy_of(self.snapshot.cluster)
+        cluster.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED
+        self.put(cluster)
+
+    def write_anonymous_volume(self, image: str, target: str) -> None:
+        (task,) = self.tasks_with(image)
+        news = report(task.id, TASK_STATE_RUNNING)
+        news.status.container.anonymous_volumes.add(name="a" * 64, target=target, has_data=True)
+        self._report("n1", [news])
+        self.settle()
 
     def tasks_with(self, image: str) -> list[Any]:
         return [task for task in self.snapshot.tasks.values() if is_live(task) and task.spec.container.image == image]
@@ -105,6 +122,18 @@ class ReachedStack(SimulatedCluster):
             for found in self._sent("service")
             if found.network_id == network_id and name in found.aliases
         }
+
+    def called_by(self, image: str, name: str) -> set[str]:
+        """Return who answers the image's tasks at port 80, when they look the name up."""
+        plan = make_plan(self.worker.assignments.values(), "n1")
+        answers = set()
+        for task in filter(is_serving, self.tasks_with(image)):
+            first = task.networks[0]
+            found = zones_of(plan).find(plan.networks[first.network_id].gateway, first.address, name)
+            callees = [sent for sent in self._sent("service") if sent.virtual_ip in found.addresses]
+            ends = [end for callee in callees for end in self._serving(callee.service_id, callee.network_id)]
+            answers |= {self._answer(end.address, 80) for end in ends} or {"nobody"}
+        return answers
 
     def _sent(self, kind: str) -> list[Any]:
         return [getattr(item, kind) for item in self.worker.assignments.values() if item.HasField(kind)]

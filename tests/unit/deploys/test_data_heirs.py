@@ -1,4 +1,4 @@
-"""A renamed service with a volume serves until its heir is prepared."""
+"""A renamed service with data serves until its heir is prepared."""
 
 import pytest
 from swarm_api.control_pb2 import DeployStackRequest, RollbackStackRequest
@@ -10,8 +10,24 @@ DATA = {"data": {}}
 MIGRATED = {"migrate": {"condition": "service_completed_successfully"}}
 
 
+OTHER_KINDS = {
+    "folder": {"volumes": [{"type": "bind", "source": "/srv/data", "target": "/data"}]},
+    "global": {"deploy": {"mode": "global"}},
+    "anonymous volume": {"volumes": ["data:/data", "/cache"]},
+}
+
+
 def app(image, **keys):
     return {"image": image, "volumes": ["data:/data"], "x-routes": ["a.test"], **keys}
+
+
+def assert_takes_over_alone(stack):
+    for _ in range(30):
+        while stack.plan() or stack.step_workers():
+            may_start = any(task.desired_state == TASK_STATE_RUNNING for task in stack.tasks_with("new:80"))
+            assert not (may_start and stack.tasks_with("old:80"))
+        stack.now_ns += SECOND_NS
+    assert stack.at_host("a.test") == {"new"}
 
 
 @pytest.fixture(params=["tag", "migration"])
@@ -27,13 +43,39 @@ def failed(request, stack):
 def test_it_serves_until_a_correction_and_never_next_to_it(failed, name):
     assert failed.at_host("a.test") == {"old"}
     failed.deploy({name: app("new:80")}, volumes=DATA)
-    for _ in range(30):
-        while failed.plan() or failed.step_workers():
-            may_start = any(task.desired_state == TASK_STATE_RUNNING for task in failed.tasks_with("new:80"))
-            assert not (may_start and failed.tasks_with("old:80"))
-        failed.now_ns += SECOND_NS
-    assert failed.at_host("a.test") == {"new"}
+    assert_takes_over_alone(failed)
     assert failed.names() == {f"s_{name}"}
+
+
+@pytest.mark.parametrize("kind", OTHER_KINDS)
+def test_so_does_one_with_other_kinds_of_data(stack, kind):
+    stack.allow_everything()
+    stack.worker.broken_images["typo:80"] = TASK_STATE_REJECTED
+    stack.up({"web": app("old:80", **OTHER_KINDS[kind])}, volumes=DATA)
+    if kind == "anonymous volume":
+        stack.write_anonymous_volume("old:80", "/cache")
+    stack.up({"site": app("typo:80", **OTHER_KINDS[kind])}, volumes=DATA)
+    assert stack.at_host("a.test") == {"old"}
+    stack.deploy({"site": app("new:80", **OTHER_KINDS[kind])}, volumes=DATA)
+    assert_takes_over_alone(stack)
+
+
+def test_an_heir_is_prepared_where_its_folder_is(stack):
+    folder = {"type": "bind", "source": "/srv/data", "target": "/data", "x-backup": {"schedule": "@daily"}}
+    stack.allow_everything()
+    stack.up({"web": app("old:80", volumes=[folder])})
+    stack.add_node("n2")
+    stack.up({"site": app("new:80", volumes=[folder])})
+    assert [task.node_id for task in stack.tasks_with("new:80")] == ["n1"]
+
+
+def test_the_reply_says_which_removed_service_still_runs(stack):
+    def deferred(services):
+        return {change.name for change in stack.deploy(services, volumes=DATA).changes if change.deferred}
+
+    stack.up({"web": app("old:80"), "other": {"image": "other:80"}, "third": {"image": "third:80"}}, volumes=DATA)
+    assert deferred({"web": app("old:80"), "other": {"image": "other:80"}}) == set()
+    assert deferred({"site": app("new:80"), "other": {"image": "other:80"}}) == {"s_web"}
 
 
 def test_a_rollback_keeps_its_task(failed):

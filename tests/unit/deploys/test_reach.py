@@ -6,7 +6,6 @@ from contextlib import closing
 import pytest
 from swarm_api.control_pb2 import RemoveStackRequest, RollbackStackRequest, UpdateServiceRequest
 from swarm_api.kinds import NETWORK
-from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_manager.control.references import users_of
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.state.objects import copy_of
@@ -221,9 +220,7 @@ def test_a_slot_falls_back_to_its_network_names_port_and_files(stack):
 
 
 def test_a_task_in_the_hosts_network_serves_until_the_release_without_it_starts(stack):
-    cluster = copy_of(stack.snapshot.cluster)
-    cluster.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED
-    stack.put(cluster)
+    stack.allow_everything()
     stack.up({"web": app("old:81", "a.test:81", network_mode="host")})
     stack.up(blocked(web=app("new:80", "a.test")))
     (status,) = route_statuses(stack.snapshot, stack.now_ns)

@@ -155,7 +155,7 @@ def _may_replace(view: View, service: Service, name: str) -> bool:
     if is_standalone(service):  # docker compose makes the next container under another name, while the old one exists
         return other is not None and is_standalone(other)
     stack = service.spec.annotations.labels.get(STACK_LABEL, "")
-    return bool(stack) and is_in(stack, name) and (other is None or other.pending_delete)
+    return bool(stack) and is_in(stack, name) and (other is None or other.pending_delete or other.retiring.pruned)
 
 
 def _follow_old_series(txn: PlanningTransaction, service: Service, folder: Volume) -> None:

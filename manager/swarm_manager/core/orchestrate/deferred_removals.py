@@ -175,14 +175,11 @@ def _is_needed(write: _Write, pruned: Service) -> bool:
 
 
 def _can_wait_for_data(write: _Write, pruned: Service, heir: Service) -> bool:
-    """Say whether the heir can be prepared while the pruned service runs. Only named volumes allow that."""
+    """Say whether the heir can be prepared while the pruned service runs."""
     if heir.id in pruned.retiring.data_heirs:
         return True
-    if not write.is_deploy or heir.id in write.before.services or not heir.spec.HasField("replicated"):
-        return False
-    has_folders = any(data.startswith("/") for data in written_data(pruned.spec.task))
-    has_anonymous = any(volume.anonymous.service == name_of(pruned) for volume in write.before.volumes.values())
-    return not (has_folders or has_anonymous or stops_on_disconnect(pruned.spec.task))
+    is_new = write.is_deploy and heir.id not in write.before.services
+    return is_new and not is_job(heir.spec) and not stops_on_disconnect(pruned.spec.task)
 
 
 def _data_heirs(write: _Write, pruned: Service) -> list[str]:
