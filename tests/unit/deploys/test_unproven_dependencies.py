@@ -33,3 +33,36 @@ def test_a_front_keeps_its_release_until_its_backend_listens(stack, backend):
 def test_a_service_that_its_dependency_may_need_does_not_wait(stack, front):
     release(stack, "api", **front)
     assert not stack.tasks_with("old:80")
+
+
+@pytest.mark.parametrize(("keys", "port"), [({"x-routes": ["a.test"]}, 80), ({}, 3000)], ids=["route", "other port"])
+def test_a_front_from_the_image_of_its_backend_waits_too(stack, keys, port):
+    def services(image):
+        return {"api": {"image": image, "ports": ["8000:80"]}, "front": {"image": image, "depends_on": ["api"], **keys}}
+
+    stack.up(services("app:1"))
+    stack.listen("app:1", 80, service="s_api")
+    stack.listen("app:1", port, service="s_front")
+    stack.worker.stuck.add("app:2")
+    stack.up(services("app:2"))
+    stack.listen("app:2", service="s_api")
+    stack.settle()
+    assert [task.service_annotations.name for task in stack.tasks_with("app:1")] == ["s_front"]
+
+
+@pytest.mark.parametrize("keys", [{}, {"volumes": ["data:/data"]}], ids=["stateless", "volume"])
+def test_a_renamed_front_takes_over_when_its_backend_listens(stack, keys):
+    def services(front, image, backend, version):
+        site = {"image": image, "depends_on": [backend], "x-routes": ["a.test"], **keys}
+        return {front: site, backend: {"image": f"api:{version}", "ports": ["8000:80"]}}
+
+    stack.up(services("web", "old:80", "api", 1), volumes={"data": {}})
+    stack.listen("api:1", 80)
+    stack.worker.stuck.add("api:2")
+    stack.up(services("site", "new:80", "backend", 2), volumes={"data": {}})
+    stack.listen("api:2")
+    stack.settle()
+    assert stack.at_host("a.test") == {"old"}
+    stack.listen("api:2", 80)
+    stack.settle()
+    assert stack.at_host("a.test") == {"new"}

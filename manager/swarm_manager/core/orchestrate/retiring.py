@@ -1,7 +1,7 @@
 """Carries out the removals that writes have put off (`deferred_removals`).
 
 They are due once all services that got new tasks with them have converged, by the verdict that `up` waits for. A
-pruned service goes sooner if a new task needs its room, its addresses or its name, or is prepared for its volumes.
+pruned service goes sooner if a new task needs its room, its addresses or its name, or is prepared for its data.
 """
 
 from collections.abc import Callable, Iterator
@@ -20,6 +20,7 @@ from swarm_manager.core.orchestrate.progress import STABLE_NS, probation_ns, pro
 from swarm_manager.core.orchestrate.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
 from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.unproven_dependencies import dependencies_yet_to_listen, unproven_dependency
 from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
@@ -105,6 +106,8 @@ def _has_converged(txn: PlanningTransaction, heirs: set[str], service_id: str) -
 
 
 def _can_serve(view: View, heir: Service) -> bool:
+    if any(dependencies_yet_to_listen(view, heir)):
+        return False
     is_outdated = outdated_test(view, heir)
     return any(is_serving(task) and is_proven(task) and not is_outdated(task) for task in _placed_tasks(view, heir.id))
 
@@ -140,11 +143,13 @@ def _in_the_way(view: View, pruned: list[Service]) -> set[str]:
 
 
 def _must_hand_over_data(view: View, pruned: Service) -> bool:
-    """Say whether an heir of its volumes could start now, or the pruned service has no task left on a node."""
-    heirs = pruned.retiring.data_heirs
-    if heirs and not _placed_tasks(view, pruned.id):
-        return True
-    tasks = (task for heir_id in heirs for task in _placed_tasks(view, heir_id) if is_wanted(task))
+    """Say whether an heir of its data could start now, or the pruned service has no task left on a node."""
+    old = min(_placed_tasks(view, pruned.id), key=lambda task: task.id, default=None)
+    if old is None:
+        return bool(pruned.retiring.data_heirs)
+    heirs = filter(None, map(view.services.get, pruned.retiring.data_heirs))
+    unhindered = (heir for heir in heirs if not unproven_dependency(view, heir, old))
+    tasks = (task for heir in unhindered for task in _placed_tasks(view, heir.id) if is_wanted(task))
     return any(task.status.state >= TASK_STATE_READY and not lacks_data(task) for task in tasks)
 
 
