@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.orchestrate.found_data import lacks_data
+from swarm_manager.core.orchestrate.parted_tasks import may_be_parted, networks_to_join, own_networks
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.releases import held_spec
 from swarm_manager.core.schedule.filters import platform_fits
@@ -33,7 +34,7 @@ class Stay(Enum):
 
     MAY_STAY = "may stay"
     LOST = "lost"  # the node is down or removed, or the task's network ended with its partner: replace it at once
-    MUST_LEAVE = "must leave"  # the node works, but does not admit the task any more
+    MUST_LEAVE = "must leave"  # the node works, but does not admit the task any more, or the task lacks a network
     MUST_STOP = "must stop"  # a volume of the task is being moved, or its node did not find its data
 
 
@@ -51,6 +52,8 @@ class NodeRules:
         self._recreates = bool(service.spec.recreations)
         self._is_stopped = getattr(service.spec, "global").stopped
         self._keeps_disconnected = service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP
+        self._may_be_parted = may_be_parted(service)
+        self._networks_to_join: dict[frozenset[str], list[str]] = {}
 
     def admit(self, node: Node) -> bool:
         """Whether the service's placement allows the node, and the node can run its image."""
@@ -101,7 +104,16 @@ class NodeRules:
             return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):
             return Stay.MUST_LEAVE
-        return Stay.MAY_STAY
+        return Stay.MUST_LEAVE if self.is_parted(view, task) else Stay.MAY_STAY
+
+    def is_parted(self, view: View, task: Task) -> bool:
+        """Say whether the task lacks a network to which services that it could reach have moved."""
+        if not self._may_be_parted:
+            return False
+        own = own_networks(task)
+        if own not in self._networks_to_join:
+            self._networks_to_join[own] = networks_to_join(view, self._service, own)
+        return not {joined.network_id for joined in task.networks}.issuperset(self._networks_to_join[own])
 
     def is_settled(self, view: View, task: Task) -> bool:
         """Whether the task runs or is on its way to, on a node where it may stay."""

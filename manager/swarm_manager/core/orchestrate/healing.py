@@ -180,7 +180,7 @@ def _is_evicted(view: View, rules: NodeRules, task: Task) -> bool:
     node = view.nodes[task.node_id]
     is_ordered = node.spec.availability == NODE_AVAILABILITY_DRAIN or task.id in node.forced_task_ids
     if is_ordered or rules.keep_task(node, task):
-        return True
+        return is_ordered or not rules.is_parted(view, task)
     return not NodeRules(Service(spec=ServiceSpec(task=task.spec))).allow(node)
 
 

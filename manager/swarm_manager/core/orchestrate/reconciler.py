@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPol
 
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
 from swarm_manager.core.orchestrate.data_waits import awaits_writer
+from swarm_manager.core.orchestrate.parted_tasks import networks_to_join, own_networks
 from swarm_manager.core.orchestrate.proofs import Witnesses
 from swarm_manager.core.orchestrate.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
@@ -238,7 +239,9 @@ class ServiceReconciler:
         side = self.service if is_update else self._kept_side(slot, replaces, revision)
         version = side.spec_version.index
         if version not in self._templates:
-            self._templates[version] = task_template(self.txn, side)
+            template = self._templates[version] = task_template(self.txn, side)
+            for network_id in networks_to_join(self.txn, self.service, own_networks(template)):
+                template.networks.add(network_id=network_id, of_later_release=True)
         return self._templates[version]
 
     def _kept_side(self, slot: Slot, replaces: Task | None, revision: SpecRevision | None) -> Service:

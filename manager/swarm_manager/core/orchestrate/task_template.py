@@ -60,6 +60,8 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
     def is_outdated(task: Task) -> bool:
         if has_routes and not networks <= {attachment.network_id for attachment in task.networks}:
             return True
+        if not service.retiring.pruned and any(attachment.of_later_release for attachment in task.networks):
+            return True
         version = task.spec_version.index
         if version not in known:
             known[version] = (
