@@ -62,3 +62,19 @@ def test_a_worker_that_only_gets_the_data_needs_no_port(stack):
     web = {"image": "app:1", "x-routes": ["a.test"], **VOLUME}
     replace(stack, {"web": web}, {"site": {"image": "app:2", **VOLUME}})
     assert stack.has_converged("s_site")
+
+
+def test_a_backend_is_known_also_if_its_front_is_renamed_with_it(stack):
+    def services(name, image, front):
+        return {name: {"image": image}, front: {"image": "front:80", "depends_on": [name], "x-routes": ["a.test"]}}
+
+    replace(stack, services("web", "app:1", "front"), services("site", "app:2", "proxy"))
+    assert not stack.has_converged("s_site")
+    assert {"s_web", "s_front"} <= stack.names()
+
+
+def test_a_backend_is_known_also_if_its_front_gains_a_dependency(stack):
+    before = {"web": {"image": "app:1"}, "front": {"image": "front:80", "depends_on": ["web"]}}
+    front = {"image": "front:80", "depends_on": ["site", "cache"]}
+    replace(stack, before, {"site": {"image": "app:2"}, "front": front, "cache": {"image": "cache:80"}})
+    assert not stack.has_converged("s_site")

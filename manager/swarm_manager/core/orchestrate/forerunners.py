@@ -7,6 +7,7 @@ from swarm_api.images.image_names import parse_image
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.naming import name_in_file
 from swarm_api.objects_pb2 import Service
+from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.own_router import reads_labels
@@ -47,11 +48,23 @@ def _program(service: Service) -> str:
 
 
 def _has_dependent_of(view: View, service: Service, old: Service) -> bool:
-    """Say whether another service has exchanged just the one for the other in its dependencies."""
+    """Say whether another service has exchanged the one for the other in its dependencies, and for none like it."""
     for dependent in (view.services[key] for key in view.dependents.get(name_of(service), ())):
-        expected = {need.service: need.condition for need in dependent.previous_spec.depends_on}
-        if name_of(old) in expected and name_of(service) not in expected:
-            expected[name_of(service)] = expected.pop(name_of(old))
-            if expected == {need.service: need.condition for need in dependent.spec.depends_on}:
-                return True
+        before, after = _conditions(_earlier_spec(view, dependent)), _conditions(dependent.spec)
+        added = filter(None, (view.named(SERVICE, name) for name in after.keys() - before.keys()))
+        alike = [other.id for other in added if _program(other) == _program(old)]
+        is_dropped = name_of(old) in before and name_of(old) not in after
+        if is_dropped and alike == [service.id] and before[name_of(old)] == after[name_of(service)]:
+            return True
     return False
+
+
+def _earlier_spec(view: View, service: Service) -> ServiceSpec:
+    """Return the service's previous spec. A new service may be a renamed one, too."""
+    if service.HasField("previous_spec") or (forerunner := forerunner_of(view, service)) is None:
+        return service.previous_spec
+    return forerunner.spec
+
+
+def _conditions(spec: ServiceSpec) -> dict[str, int]:
+    return {need.service: need.condition for need in spec.depends_on}
