@@ -32,6 +32,7 @@ class Prepared(Generic[R]):
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
     image_platforms: dict[str, list[Platform]] = field(default_factory=dict)  # of new images, by the service's name
     missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
+    lacking_images: list[str] = field(default_factory=list)  # names of services whose new image is nowhere
     mount_survey: Survey | None = None  # what the nodes have of the folders and volumes that it mounts
     surveyed: View | None = None  # the state before they were asked
     found_data: dict[tuple[str, str], FoundData] = field(default_factory=dict)  # for a move; by node id and name

@@ -65,6 +65,7 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.missing_images import pause_for_missing_images
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.members import members_of
@@ -104,6 +105,7 @@ class StackRpcs(PreparingServicer):
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             refuse_outdated_plan(snapshot, request)
             response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
+            pause_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
@@ -407,8 +409,7 @@ class Deployment:
         history = (self._before.named(STACK, self._request.name) or Stack()).history
         restored = [revision for revision in history if revision.number == self._restores]
         has_worked = any(revision.outcome == revision.OUTCOME_SUCCEEDED for revision in restored)
-        changes = (change for change in self._changes.change_set.changes if change.kind == SERVICE.number)
-        written = {change.id: change.object.service for change in changes}
+        written = {service.id: service for service in _written_services(self._changes)}
         for service in filter(None, (self._txn.named(SERVICE, name) for name in sorted(names))):
             rollout = rollout_after_deploy(self._before, self._txn, service, names, has_worked=has_worked)
             if rollout == service.rollout:
@@ -445,6 +446,11 @@ class Deployment:
     def _note(self, obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> None:
         if not (isinstance(obj, Config) and is_part(obj.spec)):
             self._summary.append(_change(obj, action, changed))
+
+
+def _written_services(changes: ChangeSetBuilder) -> list[Service]:
+    """Return the services as the change set holds them, so that a change of one is part of it."""
+    return [change.object.service for change in changes.change_set.changes if change.kind == SERVICE.number]
 
 
 def _attachable(spec: NetworkSpec) -> NetworkSpec:

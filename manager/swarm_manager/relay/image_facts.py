@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Coroutine, Hashable
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
+import grpc
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.choice import Copies, Resolved, Wish
 from swarm_api.images.image_names import is_digest, listed_name, parse_image, pinned_name
@@ -23,6 +24,7 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import sentence
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.registries import trusted_node, working_nodes
+from swarm_manager.rpc.status import status_of
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import gone_managers
 
@@ -47,6 +49,7 @@ class ImageFacts:
         self._has_session = has_session
         self._questions: dict[Hashable, asyncio.Task[Any]] = {}
         self._is_closed = False
+        self._refusals: set[str] = set()  # the problems that registries have answered, or their absence has caused
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
@@ -98,6 +101,10 @@ class ImageFacts:
         silent = Resolved(problem=f"The registry of {image} did not answer in time.")
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
 
+    def is_refused(self, service: str, image: str) -> bool:
+        """Say whether a node has tried the registry in vain. One that is slow or cannot be asked tells nothing."""
+        return self.resolve(service, image).problem in self._refusals
+
     def learn_platforms(self, wish: Wish, digest: str) -> None:
         """Ask what the chosen image is made for, unless an earlier answer has said so."""
         container = wish.spec.task.container
@@ -140,7 +147,10 @@ class ImageFacts:
         except TimeoutError:
             return silent
         except sources.NODE_ERRORS as error:
-            return Resolved(problem=sentence(str(error)[:MAX_PROBLEM_LENGTH]))
+            problem = sentence(str(error)[:MAX_PROBLEM_LENGTH])
+            if (status := status_of(error)) is not None and status.code is grpc.StatusCode.FAILED_PRECONDITION:
+                self._refusals.add(problem)
+            return Resolved(problem=problem)
         if not is_digest(found.digest):
             return Resolved()
         if found.platforms:

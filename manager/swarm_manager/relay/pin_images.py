@@ -10,14 +10,14 @@ Theory of operation
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any
 
 from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
-from swarm_api.images.image_names import digest_in, is_digest
-from swarm_api.objects_pb2 import SeenImages
+from swarm_api.images.image_names import digest_in, is_digest, listed_name
+from swarm_api.objects_pb2 import SeenImages, Service
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.preparation import Prepared
@@ -84,6 +84,7 @@ class PinImages:
                     return
                 facts.close()
         pin_all(wanted, choices)
+        built = built_images(wanted)
         for wish, choice in zip(wanted, choices, strict=True):
             name = wish.spec.annotations.name
             if choice.seen != SeenImages() or wish.before is not None:
@@ -96,6 +97,8 @@ class PinImages:
                 prepared.warnings.append(choice.warning)
             if choice.is_missing:
                 prepared.missing_images.append(name)
+            if _is_nowhere(wish, choice, facts, built):
+                prepared.lacking_images.append(name)
 
 
 def _is_admitted(view: View, wish: Wish) -> bool:
@@ -113,6 +116,25 @@ def _is_new(wish: Wish, digest: str) -> bool:
     return bool(digest) and (wish.before is None or wish.is_refresh or digest != image_digest(wish.before.spec.task))
 
 
+def _is_nowhere(wish: Wish, choice: Choice, facts: ImageFacts, built: Collection[str]) -> bool:
+    """Say whether a deploy gives a service an image that no node has, and that the managers cannot pull."""
+    container = wish.spec.task.container
+    if not wish.is_deploy or wish.is_dry_run or choice.digest or is_digest(container.image):
+        return False
+    if listed_name(container.image) in built or _has_run_with(wish.before, container.image, facts):
+        return False
+    is_pulled = container.pull_policy != container.PULL_POLICY_NEVER
+    if is_pulled and not facts.is_refused(wish.spec.annotations.name, container.image):
+        return False
+    return not facts.is_reported(container.image) and not facts.is_on_nodes(container.image)
+
+
+def _has_run_with(service: Service | None, image: str, facts: ImageFacts) -> bool:
+    if service is None or service.spec.task.container.image != image:
+        return False
+    return facts.has_started(service) and not service.update_status.lacks_image
+
+
 def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]:
     """The choices that can be made now. The questions of all others are asked side by side."""
     choices, built = [], built_images(wanted)
@@ -122,5 +144,6 @@ def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]
             digest = choice.digest or digest_in(wish.spec.task.container.image)
             if _is_new(wish, digest) and not (wish.is_dry_run or choice.is_missing):
                 facts.learn_platforms(wish, digest)
+            _is_nowhere(wish, choice, facts, built)  # so that its questions are answered by then
             choices.append(choice)
     return choices

@@ -18,7 +18,8 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.conftest import Run
-from tests.unit.cli.test_image_choice import ONE, TWO, Nodes, ok, pin, write
+from tests.unit.cli.image_nodes import Nodes
+from tests.unit.cli.test_image_choice import ONE, TWO, ok, pin, write
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
