@@ -19,6 +19,8 @@ from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.progress import STABLE_NS, probation_ns, progress, running_since_ns
 from swarm_manager.core.orchestrate.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
+from swarm_manager.core.orchestrate.stale_clients import restart_stale_clients
+from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.unproven_dependencies import dependencies_yet_to_listen, unproven_dependency
 from swarm_manager.core.routes.own_router import routing_ports
@@ -39,7 +41,9 @@ def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
     services = [txn.services[service.id] for service in retiring_services(txn.base) if covers(service.id)]
     heirs = {heir for service in services for heir in service.retiring.heirs}
     has_converged = cache(partial(_has_converged, txn, heirs))
-    in_the_way = _in_the_way(txn, [service for service in services if service.retiring.pruned])
+    pruned = (service for service in services if service.retiring.pruned)
+    in_the_way = _in_the_way(txn, [service for service in pruned if not _has_failed(txn, service)])
+    changes = []
     for service in services:
         changed = copy_of(service)
         if service.id in in_the_way or _has_succeeded(txn, service, has_converged):
@@ -49,6 +53,9 @@ def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
             give_way(txn, changed)
         if changed != service:
             txn.put(SERVICE.number, changed)
+            changes.append((service, changed))
+    for service, changed in changes:
+        restart_stale_clients(txn, service, changed)
 
 
 def has_removals_due(view: View, service_id: str, now_ns: int, stable_ns: int) -> bool:
@@ -91,6 +98,12 @@ def _has_succeeded(view: View, service: Service, has_converged: Callable[[str], 
     return all(map(has_converged, service.retiring.awaited))
 
 
+def _has_failed(view: View, pruned: Service) -> bool:
+    """Say whether an update of the deploy has failed. Its old release may need the pruned service."""
+    awaited = filter(None, map(view.services.get, pruned.retiring.awaited))
+    return any(service.update_status.failed and service.id not in pruned.retiring.heirs for service in awaited)
+
+
 def _has_converged(txn: PlanningTransaction, heirs: set[str], service_id: str) -> bool:
     """Judge the service, and plan again when time alone may change that. No update monitors the tasks of a new heir."""
     service = txn.services[service_id]
@@ -106,7 +119,7 @@ def _has_converged(txn: PlanningTransaction, heirs: set[str], service_id: str) -
 
 
 def _can_serve(view: View, heir: Service) -> bool:
-    if any(dependencies_yet_to_listen(view, heir)):
+    if update_waits_for(view, heir) or any(dependencies_yet_to_listen(view, heir)):
         return False
     is_outdated = outdated_test(view, heir)
     return any(is_serving(task) and is_proven(task) and not is_outdated(task) for task in _placed_tasks(view, heir.id))
@@ -118,12 +131,11 @@ def _placed_tasks(view: View, service_id: str) -> list[Task]:
 
 
 def _names_of_others(view: View, service: Service, network_id: str) -> Iterator[str]:
-    """Yield the aliases under which awaited tasks start in a network. Their clients must not reach another service."""
+    """Yield the aliases in a network of awaited tasks that can start. Their clients must reach no other service."""
     for awaited_id in set(service.retiring.awaited) - {service.id}:
-        for task in _placed_tasks(view, awaited_id):
-            yield from (
-                alias for joined in task.networks if joined.network_id == network_id for alias in joined.aliases
-            )
+        prepared = (task for task in _placed_tasks(view, awaited_id) if task.status.state >= TASK_STATE_READY)
+        attachments = (joined for task in prepared for joined in task.networks if joined.network_id == network_id)
+        yield from (alias for joined in attachments for alias in joined.aliases)
 
 
 def _in_the_way(view: View, pruned: list[Service]) -> set[str]:
@@ -148,7 +160,7 @@ def _must_hand_over_data(view: View, pruned: Service) -> bool:
     if old is None:
         return bool(pruned.retiring.data_heirs)
     heirs = filter(None, map(view.services.get, pruned.retiring.data_heirs))
-    unhindered = (heir for heir in heirs if not unproven_dependency(view, heir, old))
+    unhindered = (heir for heir in heirs if not (update_waits_for(view, heir) or unproven_dependency(view, heir, old)))
     tasks = (task for heir in unhindered for task in _placed_tasks(view, heir.id) if is_wanted(task))
     return any(task.status.state >= TASK_STATE_READY and not lacks_data(task) for task in tasks)
 

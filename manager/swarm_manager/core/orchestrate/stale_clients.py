@@ -1,0 +1,77 @@
+"""Restarts the clients of a name whose address has gone, while the name itself lives on.
+
+That happens when a service leaves one of the networks that it shares with a client, or when its name passes to another
+service.  Programs such as nginx look a name up only once.  No node can tell which programs do, so those count that say
+`depends_on`, and the stateless ones that are reached from outside.
+"""
+
+from collections.abc import Iterator
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
+
+from swarm_manager.core.orchestrate.parted_tasks import own_networks
+from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.schedule.volumes import has_local_data
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of, has_started, mentions_routes, stack_of
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def restart_stale_clients(txn: PlanningTransaction, before: Service, after: Service) -> None:
+    """Restart the services of the stack that may still use an address which this change takes from a name."""
+    lost = _kept_names(before) - _kept_names(after)
+    if not lost or not stack_of(before):
+        return
+    members = [member for member in members_of(txn, SERVICE, stack_of(before)) if _stays(member)]
+    for network_id, name in sorted(lost):
+        for owner in (member for member in members if _networks_with(member, name)):
+            # Since its deploy, the resolvers have given out the address that a service keeps.
+            since = before.retiring.asked_at if owner.id == before.id else txn.now
+            for client in (member for member in members if _may_call(member, owner)):
+                tasks = _tasks_from_before(txn, client, since)
+                if any(
+                    network_id in joined and joined & _networks_with(owner, name) for joined in map(own_networks, tasks)
+                ):
+                    ask_for_restart(txn, txn.services[client.id], since)
+
+
+def ask_for_restart(txn: PlanningTransaction, service: Service, since: Timestamp) -> None:
+    """Have the service's tasks replaced that were created before this time."""
+    restarted = copy_of(service)
+    restarted.restart_asked_at.CopyFrom(max(since, service.restart_asked_at, key=ns))
+    if restarted.update_status.ignores_budget:  # the user forced an update, not this restart
+        restarted.update_status.ignores_budget = False
+    txn.put(SERVICE.number, restarted)
+
+
+def _kept_names(service: Service) -> set[tuple[str, str]]:
+    return {(kept.target, alias) for kept in service.retiring.networks for alias in kept.aliases}
+
+
+def _stays(service: Service) -> bool:
+    return not (service.pending_delete or service.retiring.pruned or is_job(service.spec))
+
+
+def _networks_with(service: Service, name: str) -> set[str]:
+    return {joined.target for joined in service.spec.task.networks if name in joined.aliases}
+
+
+def _may_call(client: Service, server: Service) -> bool:
+    if any(need.service == name_of(server) for need in client.spec.depends_on):
+        return True
+    is_front = mentions_routes(client) or bool(client.spec.endpoint.ports)
+    return is_front and client.id != server.id and not has_local_data(client.spec.task)
+
+
+def _tasks_from_before(view: View, service: Service, since: Timestamp) -> Iterator[Task]:
+    """Yield the running tasks from before that time, unless an update is going to replace them anyway."""
+    is_outdated = outdated_test(view, service)
+    for task in view.tasks_of_service(service.id).values():
+        if is_wanted(task) and has_started(task) and ns(task.meta.created_at) < ns(since) and not is_outdated(task):
+            yield task
