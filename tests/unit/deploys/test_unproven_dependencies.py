@@ -66,3 +66,35 @@ def test_a_renamed_front_takes_over_when_its_backend_listens(stack, keys):
     stack.listen("api:2", 80)
     stack.settle()
     assert stack.at_host("a.test") == {"new"}
+
+
+def test_a_renamed_front_does_not_take_over_once_its_backend_has_fallen_back(stack):
+    def services(front, image, version):
+        site = {"image": image, "depends_on": ["api"], "x-routes": ["a.test"]}
+        return {front: site, "api": {"image": f"api:{version}", "ports": ["8000:80"]}}
+
+    stack.up(services("web", "old:80", 1))
+    stack.listen("api:1", 80)
+    stack.worker.stuck.add("api:2")
+    stack.up(services("site", "new:80", 2))
+    stack.listen("api:2")
+    stack.run(240)
+    assert stack.tasks_with("api:1")
+    assert stack.at_host("a.test") == {"old"}
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_front_falls_back_with_a_backend_that_crashes_after_it_has_listened(stack, replicas):
+    def services(front, backend):
+        return {"api": {"image": backend}, "front": {"image": front, "depends_on": ["api"], "scale": replicas}}
+
+    stack.up(services("old:80", "api:1"))
+    stack.deploy(services("new:80", "api:2"))
+    stack.run(2)
+    assert stack.tasks_with("new:80")
+    stack.end_task(*stack.tasks_with("api:2"))
+    stack.settle()
+    assert len(stack.tasks_with("old:80")) == replicas
+    assert "depends on s_api" in stack.progress_of("s_front").reason
+    stack.up(services("new:80", "api:3"))
+    assert stack.has_converged("s_front")

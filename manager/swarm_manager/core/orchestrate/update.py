@@ -53,10 +53,17 @@ from swarm_manager.core.orchestrate.spec_changes import (
     monitor_ns,
     spec_before_update,
 )
+from swarm_manager.core.orchestrate.stale_clients import ask_for_restart
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.orchestrate.turns import can_take_over
-from swarm_manager.core.orchestrate.update_failures import data_at_stake, error_of, fall_back, fallback_for
+from swarm_manager.core.orchestrate.update_failures import (
+    data_at_stake,
+    error_of,
+    fall_back,
+    fallback_for,
+    fallen_dependency,
+)
 from swarm_manager.core.orchestrate.update_slots import FAILURES, Side, UpdateSlots
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
@@ -84,14 +91,18 @@ class Update:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
         self._take_step()
         if self._status.state in _PAUSED and self._status.failed:
+            with_dependency = bool(fallen_dependency(self._reconciler))
             for slot, _ in self._slots.filled:
-                fall_back(self._reconciler, slot)
+                fall_back(self._reconciler, slot, with_dependency=with_dependency)
         elif self._status.state in _PAUSED:
             self._take_turns(self._slots.busy())
         self._note_budget()
 
     def _take_step(self) -> None:
         if not self._is_in_progress() or self._is_stopped_by_failures():
+            return
+        if self._status.state == UpdateStatus.STATE_UPDATING and (name := fallen_dependency(self._reconciler)):
+            self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: it depends on {name}, whose update has failed")
             return
         if self._make_room():
             return
@@ -400,11 +411,7 @@ class Update:
             if any(
                 is_live(task) and created_ns(task) < began_ns for task in txn.tasks_of_service(dependent.id).values()
             ):
-                restarted = copy_of(dependent)
-                restarted.restart_asked_at.CopyFrom(service.update_status.started_at)
-                if restarted.update_status.ignores_budget:  # the user forced an update, not this restart
-                    restarted.update_status.ignores_budget = False
-                txn.put(OBJECT_KIND_SERVICE, restarted)
+                ask_for_restart(txn, dependent, service.update_status.started_at)
 
 
 def was_rolled_back(service: Service, since_version: int) -> bool:

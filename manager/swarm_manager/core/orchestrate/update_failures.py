@@ -5,11 +5,13 @@ within `monitor` after that.  So does one that has been unready since such a mom
 server that exits with 0.  Failures from before a user resumed the update do not count.
 
 Unless a failure action is named, a slot in which a paused update has not worked takes its fallback (`slot_release`).
+All slots do if a dependency went back just after they came: their release has never run with its earlier one.
 """
 
 from contextlib import suppress
 from itertools import filterfalse
 
+from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Fallback, Service, Task
 from swarm_api.spec.templates import TemplateError, expand
 from swarm_api.spec.written_data import common_data, written_data
@@ -20,8 +22,9 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, Update
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.orchestrate.slot_release import fallback_revision
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
+from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
@@ -80,15 +83,34 @@ def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, i
     return Fallback(release=reconciler.release_of(old), data=data)
 
 
-def fall_back(reconciler: ServiceReconciler, slot: Slot) -> None:
-    """Return a slot of a failed update to its earlier release, unless the new one works there."""
+def fallen_dependency(reconciler: ServiceReconciler) -> str:
+    """Name a dependency whose update all new tasks came with, and that has fallen back in all slots; empty if none."""
+    txn, service = reconciler.txn, reconciler.service
+    if not _allows_fallback(service):
+        return ""
+    for dependency in service.spec.depends_on:
+        needed = txn.referred_to(SERVICE, dependency.service)
+        if needed is None or dependency.optional or not _has_fallen_back(txn, needed):
+            continue
+        wanted = (task for slot in reconciler.slots.values() for task in slot.wanted())
+        new = list(filterfalse(reconciler.is_outdated, wanted))
+        began_ns = ns(needed.update_status.started_at)
+        if new and all(created_ns(task) >= began_ns and has_fallback(service, task) for task in new):
+            return dependency.service
+    return ""
+
+
+def fall_back(reconciler: ServiceReconciler, slot: Slot, *, with_dependency: bool) -> None:
+    """Return a slot of a failed update to its earlier release, unless the new one works there with its dependencies."""
     txn, wanted = reconciler.txn, slot.wanted()
     newest = wanted[-1]
     if newest.turn == Task.TURN_OF_UPDATE and outgoing_task(txn, newest) is not None:
         reconciler.set_desired(slot, newest, TASK_STATE_SHUTDOWN)
         return
     revision = fallback_revision(txn, reconciler.service, newest)
-    if revision is None or not _allows_fallback(reconciler.service) or _has_worked_in(reconciler, slot):
+    if revision is None or not _allows_fallback(reconciler.service):
+        return
+    if not with_dependency and _has_worked_in(reconciler, slot):
         return
     if any(has_heir(txn, task) for task in slot.history() if is_assigned(task)):
         return
@@ -96,6 +118,13 @@ def fall_back(reconciler: ServiceReconciler, slot: Slot) -> None:
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if not slot.wanted():
         reconciler.create(slot, replaces=newest, revision=revision).falls_back = True
+
+
+def _has_fallen_back(view: View, service: Service) -> bool:
+    if not service.update_status.failed:
+        return False
+    wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
+    return bool(wanted) and all(map(outdated_test(view, service), wanted))
 
 
 def _has_worked_in(reconciler: ServiceReconciler, slot: Slot) -> bool:
