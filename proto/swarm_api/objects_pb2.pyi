@@ -1470,7 +1470,6 @@ class UpdateStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     RESUMED_AT_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
-    LACKS_IMAGE_FIELD_NUMBER: _builtins.int
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
@@ -1478,8 +1477,6 @@ class UpdateStatus(_message.Message):
     message: _builtins.str
     failed: _builtins.bool
     """it is paused because tasks failed, or would have"""
-    lacks_image: _builtins.bool
-    """its deploy paused it because its image was nowhere, so the next one looks again"""
     accepted: _builtins.bool
     """of an automatic rollback: a user has since asked for the spec that it restored"""
     ignores_budget: _builtins.bool
@@ -1503,14 +1500,13 @@ class UpdateStatus(_message.Message):
         message: _builtins.str = ...,
         resumed_at: _timestamp_pb2.Timestamp | None = ...,
         failed: _builtins.bool = ...,
-        lacks_image: _builtins.bool = ...,
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "resumed_at", b"resumed_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "lacks_image", b"lacks_image", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

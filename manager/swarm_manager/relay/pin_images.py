@@ -17,7 +17,7 @@ from typing import Any
 from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import digest_in, is_digest, listed_name
-from swarm_api.objects_pb2 import SeenImages, Service
+from swarm_api.objects_pb2 import SeenImages
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.preparation import Prepared
@@ -121,18 +121,14 @@ def _is_nowhere(wish: Wish, choice: Choice, facts: ImageFacts, built: Collection
     container = wish.spec.task.container
     if not wish.is_deploy or wish.is_dry_run or choice.digest or is_digest(container.image):
         return False
-    if listed_name(container.image) in built or _has_run_with(wish.before, container.image, facts):
+    if listed_name(container.image) in built or (
+        wish.before is not None and facts.has_run(wish.before, container.image)
+    ):
         return False
     is_pulled = container.pull_policy != container.PULL_POLICY_NEVER
     if is_pulled and not facts.is_refused(wish.spec.annotations.name, container.image):
         return False
     return not facts.is_reported(container.image) and not facts.is_on_nodes(container.image)
-
-
-def _has_run_with(service: Service | None, image: str, facts: ImageFacts) -> bool:
-    if service is None or service.spec.task.container.image != image:
-        return False
-    return facts.has_started(service) and not service.update_status.lacks_image
 
 
 def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from swarm_api.images.image_names import digest_of
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_REJECTED
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED
 
 from tests.unit.cli.image_nodes import Nodes
 
@@ -80,3 +80,21 @@ def test_a_front_stays_as_it_is_while_its_renamed_backend_has_no_image(cluster, 
         assert deploy("backend", "app:typo") == 1
         assert before.items() <= running(cluster).items()
     assert deploy("backend", "app:2") == 0
+
+
+@pytest.mark.parametrize("mode", ["replicated", "replicated-job"])
+def test_so_does_the_database_while_the_migration_has_none(cluster, swarm, mode):
+    def deploy(image, password):
+        migrate = f"migrate: {{image: '{image}', restart: 'no', deploy: {{mode: {mode}}}}}"
+        Path("compose.yaml").write_text(f"services: {{{migrate}, db: {{image: 'db:1', command: [{password}]}}}}")
+        return swarm("up")
+
+    cluster.end_image("app:1", TASK_STATE_COMPLETE)
+    assert deploy("app:1", "old").code == 0
+    before = running(cluster)
+    for _ in range(2):
+        done = deploy("app:typo", "new")
+        assert done.code == 1
+        assert "No task serves" not in done.err
+        assert running(cluster) == before
+    assert deploy("app:1", "new").code == 0

@@ -21,7 +21,14 @@ def fronts(stack):
 
 
 @pytest.mark.parametrize(
-    ("keys", "is_restarted"), [({"depends_on": ["api"]}, True), ({"x-routes": ["a.test"]}, True), ({}, False)]
+    ("keys", "is_restarted"),
+    [
+        ({"depends_on": ["api"]}, True),
+        ({"x-routes": ["a.test"]}, True),
+        ({"ports": ["8000:80"]}, True),
+        ({"ports": ["6379:6379"]}, False),
+        ({}, False),
+    ],
 )
 def test_a_client_is_restarted_before_the_deploy_ends(stack, keys, is_restarted):
     deploy(stack, BOTH, **keys)

@@ -1,6 +1,7 @@
 """An update waits until the new tasks of its dependencies listen."""
 
 import pytest
+from swarm_manager.control.service_updates import restarted
 
 
 def release(stack, backend, **front):
@@ -97,4 +98,16 @@ def test_a_front_falls_back_with_a_backend_that_crashes_after_it_has_listened(st
     assert len(stack.tasks_with("old:80")) == replicas
     assert "depends on s_api" in stack.progress_of("s_front").reason
     stack.up(services("new:80", "api:3"))
+    assert stack.has_converged("s_front")
+
+
+def test_a_front_can_be_restarted_after_its_backend_has_fallen_back(stack):
+    front = {"image": "old:80", "depends_on": ["api"]}
+    stack.up({"api": {"image": "api:1"}, "front": front})
+    stack.up({"api": {"image": "crashes:80"}, "front": front})
+    (before,) = stack.tasks_with("old:80")
+    stack.put(restarted(stack.service("s_front"), "", stack.now))
+    stack.settle()
+    (after,) = stack.tasks_with("old:80")
+    assert after.id != before.id
     assert stack.has_converged("s_front")

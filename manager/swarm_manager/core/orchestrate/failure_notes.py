@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable, Iterator
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.slot_release import has_run_on_data
@@ -17,7 +19,9 @@ from swarm_manager.core.state.times import ns
 
 def failure_notes(view: View, service: Service) -> Iterator[str]:
     """Yield sentences about a service whose update has failed."""
-    if is_job(service.spec):
+    wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
+    is_finished = bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE for task in wanted)
+    if is_job(service.spec) or (is_finished and all(map(outdated_test(view, service), wanted))):
         return
     yield _what_serves(view, service)
     began_ns = ns(service.update_status.started_at)

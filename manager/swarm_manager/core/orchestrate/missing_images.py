@@ -10,7 +10,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
-from swarm_api.types_pb2 import UpdateConfig
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.state.snapshot import View
@@ -33,7 +33,6 @@ def pause_for_missing_images(
     message = f"update paused before it began: no node has or can pull {_images_of(stuck)}"
     for service in updated:
         paused = UpdateStatus(state=UpdateStatus.STATE_PAUSED, started_at=now, message=message, failed=True)
-        paused.lacks_image = name_of(service) in lacking
         service.update_status.CopyFrom(paused)
 
 
@@ -48,12 +47,13 @@ def _is_updated(view: View, service: Service) -> bool:
 
 def _leaves_old_release(view: View, service: Service, updated: list[Service], pruned: list[Service]) -> bool:
     """Say whether a release that works would stay in the service's place: its own, or that under an earlier name."""
-    if service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
+    is_awaited = not is_switched_off(service.spec) and not service.spec.HasField("schedule")
+    if not is_awaited or service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
         return False
     tasks = _working_tasks(view, service)
     if not tasks:
         tasks = [task for old in pruned for task in _working_tasks(view, old)]
-    elif service not in updated:
+    elif service not in updated and not is_job(service.spec):
         return False
     # The nodes of a task that was pulled without a pin may have a login or a route that the managers lack.
     containers = (task.spec.container for task in tasks)
@@ -61,7 +61,9 @@ def _leaves_old_release(view: View, service: Service, updated: list[Service], pr
 
 
 def _working_tasks(view: View, service: Service) -> list[Task]:
-    return list(filter(view.is_ready, view.tasks_of_service(service.id).values()))
+    """Return the tasks that serve, or that have done their work, as a migration has."""
+    tasks = view.tasks_of_service(service.id).values()
+    return [task for task in tasks if view.is_ready(task) or task.status.state == TASK_STATE_COMPLETE]
 
 
 def _images_of(services: Iterable[Service]) -> str:

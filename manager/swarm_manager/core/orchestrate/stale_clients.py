@@ -2,7 +2,7 @@
 
 That happens when a service leaves one of the networks that it shares with a client, or when its name passes to another
 service.  Programs such as nginx look a name up only once.  No node can tell which programs do, so those count that say
-`depends_on`, and the stateless ones that are reached from outside.
+`depends_on`, and web servers without data.
 """
 
 from collections.abc import Iterator
@@ -21,6 +21,8 @@ from swarm_manager.core.state.objects import copy_of, has_started, mentions_rout
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
+
+_WEB_PORTS = (80, 443)
 
 
 def restart_stale_clients(txn: PlanningTransaction, before: Service, after: Service) -> None:
@@ -65,8 +67,10 @@ def _networks_with(service: Service, name: str) -> set[str]:
 def _may_call(client: Service, server: Service) -> bool:
     if any(need.service == name_of(server) for need in client.spec.depends_on):
         return True
-    is_front = mentions_routes(client) or bool(client.spec.endpoint.ports)
-    return is_front and client.id != server.id and not has_local_data(client.spec.task)
+    if client.id == server.id or any(need.service == name_of(client) for need in server.spec.depends_on):
+        return False
+    is_front = mentions_routes(client) or any(port.target_port in _WEB_PORTS for port in client.spec.endpoint.ports)
+    return is_front and not has_local_data(client.spec.task)
 
 
 def _tasks_from_before(view: View, service: Service, since: Timestamp) -> Iterator[Task]:

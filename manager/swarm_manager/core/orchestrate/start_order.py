@@ -28,6 +28,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.roll_call import RollCall
+from swarm_manager.core.orchestrate.slot_release import has_fallen_back
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.unproven_dependencies import unproven_dependency
 from swarm_manager.core.releases import (
@@ -95,12 +96,20 @@ def update_waits_for(view: View, service: Service) -> str:
     """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
 
     A rollback to a release that was admitted is a repair, so it waits only for the one-shots that run again with it,
-    and only until they end: an old migration may refuse a newer schema.
+    and only until they end: an old migration may refuse a newer schema.  A restart does without a dependency's
+    new release, if that has failed.
     """
     if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    reason = taken_back(view, service) or _first_missing(view, service.spec.depends_on)
+    is_restart = service.HasField("restart_asked_at") and not service.rollout.held
+    awaited = (need for need in service.spec.depends_on if not (is_restart and _has_fallen_back(view, need)))
+    reason = taken_back(view, service) or _first_missing(view, awaited)
     return reason or unproven_dependency(view, service)
+
+
+def _has_fallen_back(view: View, dependency: ServiceDependency) -> bool:
+    service = view.referred_to(SERVICE, dependency.service)
+    return service is not None and has_fallen_back(view, service)
 
 
 def _is_replacement(view: View, task: Task) -> bool:
@@ -152,6 +161,8 @@ def _missing(view: View, dependency: ServiceDependency, finds_any: _FindsAny, *,
         return ""
     if any_version and _earlier_version_meets(view, service, dependency.condition, finds_any):
         return ""
+    if not any_version and has_fallen_back(view, service):
+        return f"Waits for service {dependency.service}, whose update has failed: deploy a corrected version of it."
     return f"Waits for service {dependency.service} to {_WORDS[dependency.condition]}."
 
 

@@ -22,9 +22,8 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, Update
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback, has_fallen_back
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
-from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
@@ -90,7 +89,7 @@ def fallen_dependency(reconciler: ServiceReconciler) -> str:
         return ""
     for dependency in service.spec.depends_on:
         needed = txn.referred_to(SERVICE, dependency.service)
-        if needed is None or dependency.optional or not _has_fallen_back(txn, needed):
+        if needed is None or dependency.optional or not has_fallen_back(txn, needed):
             continue
         wanted = (task for slot in reconciler.slots.values() for task in slot.wanted())
         new = list(filterfalse(reconciler.is_outdated, wanted))
@@ -118,13 +117,6 @@ def fall_back(reconciler: ServiceReconciler, slot: Slot, *, with_dependency: boo
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if not slot.wanted():
         reconciler.create(slot, replaces=newest, revision=revision).falls_back = True
-
-
-def _has_fallen_back(view: View, service: Service) -> bool:
-    if not service.update_status.failed:
-        return False
-    wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
-    return bool(wanted) and all(map(outdated_test(view, service), wanted))
 
 
 def _has_worked_in(reconciler: ServiceReconciler, slot: Slot) -> bool:
