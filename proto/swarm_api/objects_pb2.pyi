@@ -1470,6 +1470,7 @@ class UpdateStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     RESUMED_AT_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
+    AWAITS_IMAGES_OF_FIELD_NUMBER: _builtins.int
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
@@ -1491,6 +1492,10 @@ class UpdateStatus(_message.Message):
     def resumed_at(self) -> _timestamp_pb2.Timestamp:
         """earlier failures no longer count"""
 
+    @_builtins.property
+    def awaits_images_of(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the ids of services of its deploy whose new images were nowhere"""
+
     def __init__(
         self,
         *,
@@ -1500,13 +1505,14 @@ class UpdateStatus(_message.Message):
         message: _builtins.str = ...,
         resumed_at: _timestamp_pb2.Timestamp | None = ...,
         failed: _builtins.bool = ...,
+        awaits_images_of: _abc.Iterable[_builtins.str] | None = ...,
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "resumed_at", b"resumed_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1782,6 +1788,7 @@ class Service(_message.Message):
     ROLLOUT_FIELD_NUMBER: _builtins.int
     RETIRING_FIELD_NUMBER: _builtins.int
     KEPT_TARGETS_FIELD_NUMBER: _builtins.int
+    MISSING_IMAGE_FIELD_NUMBER: _builtins.int
     ROUTES_ADD_TO_LABELS_FIELD_NUMBER: _builtins.int
     LABELS_REACH_ALL_STACKS_FIELD_NUMBER: _builtins.int
     DISRUPTIONS_FIELD_NUMBER: _builtins.int
@@ -1797,6 +1804,8 @@ class Service(_message.Message):
     """Why the leader cannot plan the service, as a sentence; empty: it can. Its tasks stay as they are meanwhile."""
     deletes_volumes: _builtins.bool
     """It was removed with its volumes, so anonymous ones that get data while it stops are deleted too."""
+    missing_image: _builtins.str
+    """The last image that a deploy gave it and found nowhere, if that held up other updates."""
     routes_add_to_labels: _builtins.bool
     """Its routes add their settings to those from its labels. Routes that are unchanged since 0.3 take only their guards."""
     labels_reach_all_stacks: _builtins.bool
@@ -1896,6 +1905,7 @@ class Service(_message.Message):
         rollout: Global___Rollout | None = ...,
         retiring: Global___Retiring | None = ...,
         kept_targets: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        missing_image: _builtins.str = ...,
         routes_add_to_labels: _builtins.bool = ...,
         labels_reach_all_stacks: _builtins.bool = ...,
         disruptions: _builtins.int = ...,
@@ -1905,7 +1915,7 @@ class Service(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

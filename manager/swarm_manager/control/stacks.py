@@ -65,7 +65,7 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
-from swarm_manager.core.orchestrate.missing_images import pause_for_missing_images
+from swarm_manager.core.orchestrate.missing_images import hold_for_missing_images
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.members import members_of
@@ -105,7 +105,7 @@ class StackRpcs(PreparingServicer):
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             refuse_outdated_plan(snapshot, request)
             response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
-            pause_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
+            hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)

@@ -33,6 +33,7 @@ from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.found_data import judge_reports
 from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.lost_data import lost_data
+from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.parted_tasks import services_left_behind
 from swarm_manager.core.orchestrate.reap import reap_networks
@@ -231,6 +232,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
         if _is_service(view, object_id):
             scope.services |= {object_id} | _dependents(view, object_id) | _stalled_behind(view, object_id)
             scope.services |= _held_partner(view, object_id) | services_left_behind(view, object_id)
+            scope.services |= services_awaiting_image(view, object_id)
         elif object_id in view.networks:
             scope.networks.add(object_id)
             scope.services |= view.services_in_network(object_id)

@@ -11,7 +11,7 @@ from swarm_api.images.choice import Copies, Resolved, Wish
 from swarm_api.images.image_names import is_digest, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import noted_digest
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Node, Service, Task
+from swarm_api.objects_pb2 import Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
@@ -19,6 +19,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platfor
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
+from swarm_manager.core.state.objects import has_run
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import sentence
@@ -78,7 +79,7 @@ class ImageFacts:
     def has_run(self, service: Service, image: str) -> bool:
         """Say whether one of its tasks has run with an image of this name."""
         tasks = self._store.snapshot.tasks_of_service(service.id).values()
-        return any(task.spec.container.image == image and _has_run(task) for task in tasks)
+        return any(task.spec.container.image == image and has_run(task) for task in tasks)
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service."""
@@ -207,10 +208,6 @@ class ImageFacts:
     def _straggler_s(self, node_ids: Collection[str]) -> float:
         """How long to wait for these nodes when the choice can do without them."""
         return 0.0 if gone_managers(self._store.raft, self._has_session).issuperset(node_ids) else _STRAGGLER_S
-
-
-def _has_run(task: Task) -> bool:
-    return task.status.HasField("running_since") or task.status.state in (TASK_STATE_RUNNING, TASK_STATE_COMPLETE)
 
 
 def _managers(view: View) -> list[str]:

@@ -16,9 +16,10 @@ pytestmark = pytest.mark.long
 def nodes(cluster, tmp_path, monkeypatch):
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
-    cluster.end_image("app:typo", TASK_STATE_REJECTED)
+    for image in ("app:typo", "app:tpyo"):
+        cluster.end_image(image, TASK_STATE_REJECTED)
     fake = Nodes()
-    fake.registry |= {name: digest_of(name.encode()) for name in ("app:1", "app:2", "db:1")}
+    fake.registry |= {name: digest_of(name.encode()) for name in ("app:1", "app:2", "db:1", "once:1")}
     monkeypatch.setattr(cluster.nodes, "call", fake.call)
     return fake
 
@@ -42,7 +43,7 @@ def test_the_database_keeps_its_password_until_the_tag_is_corrected(cluster, swa
     for _ in range(2):
         done = up(swarm, "app:typo", "new", policy=policy)
         assert done.code == 1
-        assert "no node has or can pull the image app:typo of shop_web" in done.err
+        assert "no node has or can pull the image app:typo" in done.err
         assert running(cluster) == before
     assert up(swarm, "app:2", "new").code == 0
     assert running(cluster).keys().isdisjoint(before)
@@ -68,33 +69,45 @@ def test_a_service_that_the_managers_never_could_pin_is_tried(swarm):
     assert up(swarm, "private:2", "new").code == 0
 
 
-def test_a_front_stays_as_it_is_while_its_renamed_backend_has_no_image(cluster, swarm):
-    def deploy(backend, image):
-        services = f"web: {{image: 'app:1', command: [{backend}]}}, {backend}: {{image: '{image}'}}"
-        Path("compose.yaml").write_text(f"services: {{{services}}}")
-        return swarm("up", "--remove-orphans").code
-
-    assert deploy("api", "app:1") == 0
+def test_a_correction_of_the_one_service_lets_the_others_go_on(cluster, swarm):
+    assert up(swarm, "app:1", "old").code == 0
     before = running(cluster)
-    for _ in range(2):
-        assert deploy("backend", "app:typo") == 1
+    assert up(swarm, "app:typo", "new").code == 1
+    assert swarm("service", "update", "--image", "app:2", "shop_web").code == 0
+    assert running(cluster).keys().isdisjoint(before)
+
+
+def test_its_rollback_does_not(cluster, swarm):
+    assert up(swarm, "app:1", "old").code == 0
+    before = running(cluster)
+    assert up(swarm, "app:typo", "new").code == 1
+    assert swarm("service", "rollback", "shop_web").code == 0
+    assert running(cluster) == before
+    assert up(swarm, "app:1", "new").code == 0
+
+
+MIGRATION = "restart: 'no', depends_on: [db]"
+#: The other services before and after, if the mistyped one is no server that runs under the same name.
+OTHERS = {
+    "renamed": ("api: {image: 'app:1'}", "backend: {image: IMAGE}"),
+    "new dependency": ("web: {image: 'app:1'}", "web: {image: 'app:2', depends_on: [cache]}, cache: {image: IMAGE}"),
+    "migration": (f"migrate: {{image: 'once:1', {MIGRATION}}}", f"migrate: {{image: IMAGE, {MIGRATION}}}"),
+    "job": tuple(f"job: {{image: {image}, deploy: {{mode: replicated-job}}}}" for image in ("'once:1'", "IMAGE")),
+}
+
+
+@pytest.mark.parametrize("kind", OTHERS)
+def test_the_database_also_waits_for_other_kinds_of_service(cluster, swarm, kind):
+    def deploy(others, password, *flags):
+        Path("compose.yaml").write_text(f"services: {{{others}, db: {{image: 'db:1', command: [{password}]}}}}")
+        return swarm("up", "--remove-orphans", *flags).code
+
+    first, second = OTHERS[kind]
+    cluster.end_image("once:1", TASK_STATE_COMPLETE)
+    assert deploy(first, "old") == 0
+    before = running(cluster)
+    for image in ("'app:typo'", "'app:typo'", "'app:tpyo'"):
+        assert deploy(second.replace("IMAGE", image), "new", "--detach") == 0
         assert before.items() <= running(cluster).items()
-    assert deploy("backend", "app:2") == 0
-
-
-@pytest.mark.parametrize("mode", ["replicated", "replicated-job"])
-def test_so_does_the_database_while_the_migration_has_none(cluster, swarm, mode):
-    def deploy(image, password):
-        migrate = f"migrate: {{image: '{image}', restart: 'no', deploy: {{mode: {mode}}}}}"
-        Path("compose.yaml").write_text(f"services: {{{migrate}, db: {{image: 'db:1', command: [{password}]}}}}")
-        return swarm("up")
-
-    cluster.end_image("app:1", TASK_STATE_COMPLETE)
-    assert deploy("app:1", "old").code == 0
-    before = running(cluster)
-    for _ in range(2):
-        done = deploy("app:typo", "new")
-        assert done.code == 1
-        assert "No task serves" not in done.err
-        assert running(cluster) == before
-    assert deploy("app:1", "new").code == 0
+    assert deploy(second.replace("IMAGE", "'once:1'" if "once" in first else "'app:2'"), "new") == 0
+    assert running(cluster).keys().isdisjoint(before)

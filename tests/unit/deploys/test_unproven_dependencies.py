@@ -96,7 +96,7 @@ def test_a_front_falls_back_with_a_backend_that_crashes_after_it_has_listened(st
     stack.end_task(*stack.tasks_with("api:2"))
     stack.settle()
     assert len(stack.tasks_with("old:80")) == replicas
-    assert "depends on s_api" in stack.progress_of("s_front").reason
+    assert "came with that of s_api" in stack.progress_of("s_front").reason
     stack.up(services("new:80", "api:3"))
     assert stack.has_converged("s_front")
 

@@ -1,9 +1,15 @@
-"""Pauses all updates of a deploy if the new image of one service is nowhere to be found.
+"""Holds back the updates of a deploy while the new image of one of its services is nowhere to be found.
 
-Its own old tasks would run on.  But the others would change around them, such as a database with a new password.
+Theory of operation
+    The release that works would stay in that service's place.  But the others would change around it, such as a
+    database with a new password.  So the deploy notes in their updates whose images they await.
+
+    A service that lacks its image cannot try to get it before its dependencies are updated, so the deploy pauses its
+    update.  The others go on when a user corrects or resumes it.  A new service or a job has no update, and keeps
+    trying.  Its dependencies are not held back, and the others go on once it has started or has another image.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterator
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, name_of
@@ -12,28 +18,83 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
-from swarm_manager.core.orchestrate.spec_changes import is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_replacing, is_switched_off
+from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.objects import has_run
 from swarm_manager.core.state.snapshot import View
 
+_by_awaited_service = Lookup(SERVICE, lambda service: service.update_status.awaits_images_of)
 
-def pause_for_missing_images(
-    view: View, written: Collection[Service], lacking: Collection[str], now: Timestamp
-) -> None:
+
+def hold_for_missing_images(view: View, written: Collection[Service], lacking: Collection[str], now: Timestamp) -> None:
     """Change the services that a deploy writes. `lacking` names those whose images no node or registry has."""
     if not lacking or cluster_version(view.cluster) < Release(0, 5):
         return
-    updated = [service for service in written if _is_updated(view, service)]
+    updated = {name_of(service): service for service in written if _is_updated(view, service)}
     pruned = [service for service in written if service.pending_delete]
-    by_name = {name_of(service): service for service in written if not service.pending_delete}
-    without_image = filter(None, (by_name.get(name) or view.named(SERVICE, name) for name in lacking))
+    staying = {name_of(service): service for service in written if not service.pending_delete}
+    without_image = filter(None, (staying.get(name) or view.named(SERVICE, name) for name in lacking))
     stuck = [service for service in without_image if _leaves_old_release(view, service, updated, pruned)]
-    changes_others = bool(pruned) or any(service not in stuck for service in updated)
-    if not (stuck and changes_others):
+    stuck_names = set(map(name_of, stuck))
+    is_awaited = any(services_awaiting_image(view, service.id) for service in stuck)
+    if not (is_awaited or pruned or updated.keys() - stuck_names):
         return
-    message = f"update paused before it began: no node has or can pull {_images_of(stuck)}"
-    for service in updated:
-        paused = UpdateStatus(state=UpdateStatus.STATE_PAUSED, started_at=now, message=message, failed=True)
-        service.update_status.CopyFrom(paused)
+    for service in stuck:
+        exempt = stuck_names if name_of(service) in updated else stuck_names | _all_needs(view, staying, service)
+        for name in updated.keys() - exempt:
+            _hold(updated[name], service, now)
+        if name_of(service) in staying:
+            service.missing_image = service.spec.task.container.image
+        if name_of(service) in updated:
+            _pause(service, now)
+
+
+def awaited_image(view: View, service: Service) -> str:
+    """Say whose image the service's update waits for, as a sentence; empty if for none."""
+    for other in _awaited_services(view, service):
+        if _is_still_stuck(view, other):
+            return f"Waits for the image {other.spec.task.container.image} of service {name_of(other)}."
+    return ""
+
+
+def rolled_back_without_image(view: View, service: Service) -> str:
+    """Name a service that went back to an earlier version while this one's update awaited its image; empty if none."""
+    undone = (other for other in _awaited_services(view, service) if other.update_status.state in ROLLING_BACK)
+    return next(map(name_of, undone), "")
+
+
+def services_awaiting_image(view: View, service_id: str) -> set[str]:
+    """Return the services whose updates may wait for this one's image."""
+    return {service.id for service in _by_awaited_service.find(view, service_id)}
+
+
+def _hold(service: Service, stuck: Service, now: Timestamp) -> None:
+    status = service.update_status
+    if status.state != UpdateStatus.STATE_UPDATING:
+        status.CopyFrom(UpdateStatus(state=UpdateStatus.STATE_UPDATING, started_at=now, message="update in progress"))
+    if stuck.id not in status.awaits_images_of:
+        status.awaits_images_of.append(stuck.id)
+
+
+def _pause(service: Service, now: Timestamp) -> None:
+    message = f"update paused before it began: no node has or can pull the image {service.spec.task.container.image}"
+    paused = UpdateStatus(state=UpdateStatus.STATE_PAUSED, started_at=now, message=message, failed=True)
+    service.update_status.CopyFrom(paused)
+
+
+def _awaited_services(view: View, service: Service) -> Iterator[Service]:
+    others = filter(None, map(view.services.get, service.update_status.awaits_images_of))
+    return (other for other in others if not (other.pending_delete or other.retiring.pruned))
+
+
+def _is_still_stuck(view: View, service: Service) -> bool:
+    image = service.spec.task.container.image
+    tasks = view.tasks_of_service(service.id).values()
+    if image != service.missing_image or is_switched_off(service.spec):
+        return False
+    if any(has_run(task) and task.spec.container.image == image for task in tasks):
+        return False
+    return service.update_status.failed or is_job(service.spec) or not _working_tasks(view, service)
 
 
 def _is_updated(view: View, service: Service) -> bool:
@@ -45,15 +106,18 @@ def _is_updated(view: View, service: Service) -> bool:
     return (is_resumed or is_replacing(old.spec, service.spec)) and not is_switched_off(service.spec)
 
 
-def _leaves_old_release(view: View, service: Service, updated: list[Service], pruned: list[Service]) -> bool:
-    """Say whether a release that works would stay in the service's place: its own, or that under an earlier name."""
-    is_awaited = not is_switched_off(service.spec) and not service.spec.HasField("schedule")
-    if not is_awaited or service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
+def _leaves_old_release(view: View, service: Service, updated: dict[str, Service], pruned: list[Service]) -> bool:
+    """Say whether a release that works would stay: the service's own, or that of a pruned service or a dependent."""
+    starts_now = not is_switched_off(service.spec) and not service.spec.HasField("schedule")
+    if not starts_now or service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
         return False
+    if services_awaiting_image(view, service.id):
+        return True
     tasks = _working_tasks(view, service)
     if not tasks:
-        tasks = [task for old in pruned for task in _working_tasks(view, old)]
-    elif service not in updated and not is_job(service.spec):
+        dependents = (other for other in updated.values() if name_of(service) in _needs(other))
+        tasks = [task for other in (*pruned, *dependents) for task in _working_tasks(view, other)]
+    elif name_of(service) not in updated and not is_job(service.spec):
         return False
     # The nodes of a task that was pulled without a pin may have a login or a route that the managers lack.
     containers = (task.spec.container for task in tasks)
@@ -66,5 +130,15 @@ def _working_tasks(view: View, service: Service) -> list[Task]:
     return [task for task in tasks if view.is_ready(task) or task.status.state == TASK_STATE_COMPLETE]
 
 
-def _images_of(services: Iterable[Service]) -> str:
-    return ", ".join(f"the image {service.spec.task.container.image} of {name_of(service)}" for service in services)
+def _needs(service: Service) -> set[str]:
+    return {need.service for need in service.spec.depends_on}
+
+
+def _all_needs(view: View, written: dict[str, Service], service: Service) -> set[str]:
+    """Name the services that this one depends on, also through others."""
+    found: set[str] = set()
+    unvisited = _needs(service)
+    while unvisited:
+        found.add(name := unvisited.pop())
+        unvisited |= _needs(written.get(name) or view.named(SERVICE, name) or Service()) - found
+    return found

@@ -26,6 +26,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.orchestrate.jobs import job_progress
+from swarm_manager.core.orchestrate.missing_images import awaited_image
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.roll_call import RollCall
 from swarm_manager.core.orchestrate.slot_release import has_fallen_back
@@ -103,7 +104,7 @@ def update_waits_for(view: View, service: Service) -> str:
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
     is_restart = service.HasField("restart_asked_at") and not service.rollout.held
     awaited = (need for need in service.spec.depends_on if not (is_restart and _has_fallen_back(view, need)))
-    reason = taken_back(view, service) or _first_missing(view, awaited)
+    reason = taken_back(view, service) or awaited_image(view, service) or _first_missing(view, awaited)
     return reason or unproven_dependency(view, service)
 
 

@@ -41,6 +41,7 @@ from swarm_manager.core.orchestrate.availability import awaits_readiness, runs, 
 from swarm_manager.core.orchestrate.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.healing import order_of_moving, replace
+from swarm_manager.core.orchestrate.missing_images import rolled_back_without_image
 from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
@@ -99,10 +100,7 @@ class Update:
         self._note_budget()
 
     def _take_step(self) -> None:
-        if not self._is_in_progress() or self._is_stopped_by_failures():
-            return
-        if self._status.state == UpdateStatus.STATE_UPDATING and (name := fallen_dependency(self._reconciler)):
-            self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: it depends on {name}, whose update has failed")
+        if not self._is_in_progress() or self._is_stopped_by_failures() or self._is_stopped_by_others():
             return
         if self._make_room():
             return
@@ -341,6 +339,16 @@ class Update:
             self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
         return True
 
+    def _is_stopped_by_others(self) -> bool:
+        """Pause the update if a service that it came with has gone back, and say whether it did."""
+        reconciler = self._reconciler
+        if self._status.state != UpdateStatus.STATE_UPDATING:
+            return False
+        name = fallen_dependency(reconciler) or rolled_back_without_image(reconciler.txn, reconciler.service)
+        if name:
+            self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: it came with that of {name}, which has failed")
+        return bool(name)
+
     def _roll_back(self, reason: str) -> None:
         """Restore the spec from before the update. The tasks follow once that is committed and has its version."""
         new = copy_of(self._reconciler.service)
@@ -386,6 +394,8 @@ class Update:
         status.message = message
         status.failed = state in _PAUSED
         status.ClearField("completed_at")
+        if not continues:
+            status.ClearField("awaits_images_of")
         if starts:
             status.started_at.CopyFrom(self._reconciler.txn.now)
             status.ClearField("resumed_at")

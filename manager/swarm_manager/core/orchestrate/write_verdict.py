@@ -12,11 +12,13 @@ from swarm_api.states import is_failure, is_wanted, problem_of
 
 from swarm_manager.core.orchestrate.forerunners import forerunner_of
 from swarm_manager.core.orchestrate.found_data import has_started
+from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK
 from swarm_manager.core.orchestrate.spec_fates import fate_of
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.update import was_rolled_back
 from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 
@@ -61,7 +63,10 @@ def judge_rename(view: View, service: Service, found: ServiceProgress, now_ns: i
     is_trying = any(is_live(task) and has_started(task) for task in tasks)
     if now_ns < ns(service.meta.created_at) + _RENAME_PATIENCE_NS or is_trying:
         return
-    if sum(is_failure(task.status) for task in tasks) >= _RENAME_ATTEMPTS and forerunner_of(view, service):
+    if sum(is_failure(task.status) for task in tasks) < _RENAME_ATTEMPTS:
+        return
+    holds_up_rename = services_awaiting_image(view, service.id) and retiring_after(view, service.id)
+    if holds_up_rename or forerunner_of(view, service):
         found.verdict = found.VERDICT_FAILED
 
 
