@@ -1,7 +1,10 @@
 """An update waits until the new tasks of its dependencies listen."""
 
 import pytest
+from swarm_api.control_pb2 import UpdateServiceRequest
+from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_manager.control.service_updates import restarted
+from swarm_manager.core.state.objects import copy_of
 
 
 def release(stack, backend, **front):
@@ -111,3 +114,16 @@ def test_a_front_can_be_restarted_after_its_backend_has_fallen_back(stack):
     (after,) = stack.tasks_with("old:80")
     assert after.id != before.id
     assert stack.has_converged("s_front")
+
+
+@pytest.mark.parametrize(("deployed", "runs"), [("old:80", "newer:80"), ("new:80", "old:80")])
+def test_so_can_it_be_updated_unless_its_last_release_came_with_the_failed_one(stack, deployed, runs):
+    stack.worker.broken_images["typo:80"] = TASK_STATE_REJECTED
+    stack.up({"api": {"image": "api:1"}, "front": {"image": "old:80", "depends_on": ["api"]}})
+    stack.up({"api": {"image": "typo:80"}, "front": {"image": deployed, "depends_on": ["api"]}})
+    spec = copy_of(stack.service("s_front").spec)
+    spec.task.container.image = "newer:80"
+    stack.request(UpdateServiceRequest(id="s_front", spec=spec))
+    stack.settle()
+    assert stack.tasks_with(runs)
+    assert stack.has_converged("s_front") == (runs == "newer:80")

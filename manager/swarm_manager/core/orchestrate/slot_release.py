@@ -8,11 +8,10 @@ The slot loses its fallback once the new release has run on their common data, b
 """
 
 from swarm_api.objects_pb2 import Service, SpecRevision, Task
-from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.handover import has_heir
-from swarm_manager.core.orchestrate.task_template import cluster_attachments, outdated_test
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.releases import (
     held_revisions,
     is_admitted,
@@ -66,14 +65,6 @@ def fallback_revision(view: View, service: Service, task: Task) -> SpecRevision 
         return None
     revision = held_revisions(service).get(task.fallback.release)
     return revision if revision is not None and _can_start(view, revision) else None
-
-
-def has_fallen_back(view: View, service: Service) -> bool:
-    """Say whether the service's update has failed, and left all slots with an earlier release."""
-    if not service.update_status.failed:
-        return False
-    wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
-    return bool(wanted) and all(map(outdated_test(view, service), wanted))
 
 
 def _for_new_slot(service: Service, number: int) -> SpecRevision | None:

@@ -25,11 +25,11 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
+from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.missing_images import awaited_image
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.roll_call import RollCall
-from swarm_manager.core.orchestrate.slot_release import has_fallen_back
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.unproven_dependencies import unproven_dependency
 from swarm_manager.core.releases import (
@@ -97,20 +97,13 @@ def update_waits_for(view: View, service: Service) -> str:
     """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
 
     A rollback to a release that was admitted is a repair, so it waits only for the one-shots that run again with it,
-    and only until they end: an old migration may refuse a newer schema.  A restart does without a dependency's
-    new release, if that has failed.
+    and only until they end: an old migration may refuse a newer schema.
     """
     if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    is_restart = service.HasField("restart_asked_at") and not service.rollout.held
-    awaited = (need for need in service.spec.depends_on if not (is_restart and _has_fallen_back(view, need)))
+    awaited = (need for need in service.spec.depends_on if not does_without(view, service, need))
     reason = taken_back(view, service) or awaited_image(view, service) or _first_missing(view, awaited)
     return reason or unproven_dependency(view, service)
-
-
-def _has_fallen_back(view: View, dependency: ServiceDependency) -> bool:
-    service = view.referred_to(SERVICE, dependency.service)
-    return service is not None and has_fallen_back(view, service)
 
 
 def _is_replacement(view: View, task: Task) -> bool:

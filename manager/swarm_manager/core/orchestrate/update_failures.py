@@ -19,10 +19,11 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
 
+from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback, has_fallen_back
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.schedule.template_values import values_on
@@ -94,7 +95,8 @@ def fallen_dependency(reconciler: ServiceReconciler) -> str:
         wanted = (task for slot in reconciler.slots.values() for task in slot.wanted())
         new = list(filterfalse(reconciler.is_outdated, wanted))
         began_ns = ns(needed.update_status.started_at)
-        if new and all(created_ns(task) >= began_ns and has_fallback(service, task) for task in new):
+        can_go_back = bool(new) and all(created_ns(task) >= began_ns and has_fallback(service, task) for task in new)
+        if can_go_back and not does_without(txn, service, dependency):
             return dependency.service
     return ""
 
