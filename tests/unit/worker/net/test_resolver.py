@@ -26,7 +26,7 @@ from tests.ports import free_port
 GATEWAY, ASKER = "127.0.53.1", "127.0.53.7"
 MANY = [f"127.0.53.{number}" for number in range(10, 110)]
 SERVICES = [
-    Service("web", local_name="web", virtual_ip="127.0.53.100", ports={"_http._tcp": 80}),
+    Service("web", local_name="web", virtual_ip="127.0.53.100", tasks={"127.0.53.8": "1"}, ports={"_http._tcp": 80}),
     Service("two", local_name="two", tasks={address: address[-2:] for address in MANY[:2]}, ports={"_http._tcp": 8080}),
     Service("many", local_name="many", tasks={address: address[-2:] for address in MANY}),
 ]
