@@ -50,7 +50,7 @@ class ImageFacts:
         self._has_session = has_session
         self._questions: dict[Hashable, asyncio.Task[Any]] = {}
         self._is_closed = False
-        self._refusals: set[str] = set()  # the problems that registries have answered, or their absence has caused
+        self._refusals: set[str] = set()  # those problems that are a node's final answer
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
@@ -108,7 +108,7 @@ class ImageFacts:
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
 
     def is_refused(self, service: str, image: str) -> bool:
-        """Say whether a node has tried the registry in vain. One that is slow or cannot be asked tells nothing."""
+        """Say whether a node was refused by the registry, or could not reach it. A slow one tells nothing."""
         return self.resolve(service, image).problem in self._refusals
 
     def learn_platforms(self, wish: Wish, digest: str) -> None:

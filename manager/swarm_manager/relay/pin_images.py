@@ -21,6 +21,7 @@ from swarm_api.objects_pb2 import SeenImages
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.preparation import Prepared
+from swarm_manager.core.orchestrate.spec_changes import is_switched_off
 from swarm_manager.core.schedule.image_platforms import image_digest
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
@@ -117,7 +118,7 @@ def _is_new(wish: Wish, digest: str) -> bool:
 
 
 def _is_nowhere(wish: Wish, choice: Choice, facts: ImageFacts, built: Collection[str]) -> bool:
-    """Say whether a deploy gives a service an image that no node has, and that the managers cannot pull."""
+    """Say whether a deploy gives a service that is to start an image that no node has, and no manager can pull."""
     container = wish.spec.task.container
     if not wish.is_deploy or wish.is_dry_run or choice.digest or is_digest(container.image):
         return False
@@ -125,10 +126,12 @@ def _is_nowhere(wish: Wish, choice: Choice, facts: ImageFacts, built: Collection
         wish.before is not None and facts.has_run(wish.before, container.image)
     ):
         return False
+    if is_switched_off(wish.spec) or wish.spec.HasField("schedule") or facts.is_reported(container.image):
+        return False
     is_pulled = container.pull_policy != container.PULL_POLICY_NEVER
     if is_pulled and not facts.is_refused(wish.spec.annotations.name, container.image):
         return False
-    return not facts.is_reported(container.image) and not facts.is_on_nodes(container.image)
+    return not facts.is_on_nodes(container.image)
 
 
 def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]:

@@ -111,3 +111,11 @@ def test_the_database_also_waits_for_other_kinds_of_service(cluster, swarm, kind
         assert before.items() <= running(cluster).items()
     assert deploy(second.replace("IMAGE", "'once:1'" if "once" in first else "'app:2'"), "new") == 0
     assert running(cluster).keys().isdisjoint(before)
+
+
+@pytest.mark.parametrize("keys", ["deploy: {replicas: 0}", "deploy: {mode: replicated-job, x-schedule: '@daily'}"])
+def test_a_service_that_does_not_start_now_holds_up_nothing(swarm, keys):
+    for image, password in (("app:1", "old"), ("app:typo", "new")):
+        services = f"later{password}: {{image: '{image}', {keys}}}, db: {{image: 'db:1', command: [{password}]}}"
+        Path("compose.yaml").write_text(f"services: {{{services}}}")
+        assert swarm("up", "--remove-orphans").code == 0

@@ -108,8 +108,7 @@ def _is_updated(view: View, service: Service) -> bool:
 
 def _leaves_old_release(view: View, service: Service, updated: dict[str, Service], pruned: list[Service]) -> bool:
     """Say whether a release that works would stay: the service's own, or that of a pruned service or a dependent."""
-    starts_now = not is_switched_off(service.spec) and not service.spec.HasField("schedule")
-    if not starts_now or service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
+    if service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
         return False
     if services_awaiting_image(view, service.id):
         return True
