@@ -55,4 +55,4 @@ def test_a_front_follows_its_backend_to_another_network_if_its_own_update_fails(
         wait_until(lambda: visitor.wait_for(route, swarm.hosts[0]).text == f"{backend}\n", "the backend's answer", 60)
 
     up("first", copies_backend, "old", exit_code=0)
-    up("second", BAD_RELEASES["lacks-its-image"], "new", exit_code=1)
+    up("second", BAD_RELEASES["crashes-at-once"], "new", exit_code=1)
