@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platfor
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
-from swarm_manager.core.state.objects import has_run
+from swarm_manager.core.orchestrate.missing_images import has_run_with
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import sentence
@@ -78,8 +78,7 @@ class ImageFacts:
 
     def has_run(self, service: Service, image: str) -> bool:
         """Say whether one of its tasks has run with an image of this name."""
-        tasks = self._store.snapshot.tasks_of_service(service.id).values()
-        return any(task.spec.container.image == image and has_run(task) for task in tasks)
+        return has_run_with(self._store.snapshot, service, image)
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service."""

@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_replacing, is_switched_off
 from swarm_manager.core.state.derived import Lookup
-from swarm_manager.core.state.objects import has_run
+from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 
 _by_awaited_service = Lookup(SERVICE, lambda service: service.update_status.awaits_images_of)
@@ -68,6 +68,16 @@ def services_awaiting_image(view: View, service_id: str) -> set[str]:
     return {service.id for service in _by_awaited_service.find(view, service_id)}
 
 
+def has_run_with(view: View, service: Service, image: str) -> bool:
+    """Say whether one of the service's tasks runs or has run with an image of this name."""
+    tasks = view.tasks_of_service(service.id).values()
+    return any(task.spec.container.image == image and _has_run(task) for task in tasks)
+
+
+def _has_run(task: Task) -> bool:
+    return has_started(task) or task.status.HasField("running_since") or task.status.state == TASK_STATE_COMPLETE
+
+
 def _hold(service: Service, stuck: Service, now: Timestamp) -> None:
     status = service.update_status
     if status.state != UpdateStatus.STATE_UPDATING:
@@ -89,10 +99,7 @@ def _awaited_services(view: View, service: Service) -> Iterator[Service]:
 
 def _is_still_stuck(view: View, service: Service) -> bool:
     image = service.spec.task.container.image
-    tasks = view.tasks_of_service(service.id).values()
-    if image != service.missing_image or is_switched_off(service.spec):
-        return False
-    if any(has_run(task) and task.spec.container.image == image for task in tasks):
+    if image != service.missing_image or is_switched_off(service.spec) or has_run_with(view, service, image):
         return False
     return service.update_status.failed or is_job(service.spec) or not _working_tasks(view, service)
 

@@ -8,9 +8,10 @@ A pruned service that still serves follows its heirs in the same way.
 """
 
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.spec.networks import is_macvlan, is_network
+from swarm_api.spec.networks import is_macvlan
 from swarm_api.states import is_wanted
 
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
@@ -23,7 +24,7 @@ def may_be_parted(service: Service) -> bool:
 
 def own_networks(task: Task) -> frozenset[str]:
     """Return the ids of the cluster's networks that the task's release names."""
-    return frozenset(filter(is_network, (joined.target for joined in task.spec.networks)))
+    return frozenset(joined.target for joined in cluster_attachments(task.spec))
 
 
 def networks_to_join(view: View, service: Service, own: frozenset[str]) -> list[str]:

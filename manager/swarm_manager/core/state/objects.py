@@ -56,11 +56,6 @@ def has_started(task: Task) -> bool:
     return state == TASK_STATE_RUNNING or (state == TASK_STATE_STARTING and bool(task.status.container.pid))
 
 
-def has_run(task: Task) -> bool:
-    """Whether the task's container runs or has run."""
-    return has_started(task) or task.status.HasField("running_since") or task.status.state == TASK_STATE_COMPLETE
-
-
 def is_healthy(task: Task) -> bool:
     """Whether the task ran and passed its health check, if it has one, when its node last reported."""
     return task.status.state == TASK_STATE_RUNNING and not task.status.unready
