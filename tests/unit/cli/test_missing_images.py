@@ -91,6 +91,12 @@ MIGRATION = "restart: 'no', depends_on: [db]"
 OTHERS = {
     "renamed": ("api: {image: 'app:1'}", "backend: {image: IMAGE}"),
     "new dependency": ("web: {image: 'app:1'}", "web: {image: 'app:2', depends_on: [cache]}, cache: {image: IMAGE}"),
+    "renamed client": ("api: {image: 'app:1', depends_on: [db]}", "backend: {image: IMAGE, depends_on: [db]}"),
+    "new and unrelated": ("web: {image: 'app:1'}", "web: {image: 'app:2'}, cache: {image: IMAGE}"),
+    "job on the database": tuple(
+        f"job: {{image: {image}, depends_on: [db], deploy: {{mode: replicated-job}}}}"
+        for image in ("'once:1'", "IMAGE")
+    ),
     "migration": (f"migrate: {{image: 'once:1', {MIGRATION}}}", f"migrate: {{image: IMAGE, {MIGRATION}}}"),
     "job": tuple(f"job: {{image: {image}, deploy: {{mode: replicated-job}}}}" for image in ("'once:1'", "IMAGE")),
 }

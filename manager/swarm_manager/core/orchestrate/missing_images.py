@@ -6,7 +6,8 @@ Theory of operation
 
     A service that lacks its image cannot try to get it before its dependencies are updated, so the deploy pauses its
     update.  The others go on when a user corrects or resumes it.  A new service or a job has no update, and keeps
-    trying.  Its dependencies are not held back, and the others go on once it has started or has another image.
+    trying, so the others go on once it has started or has another image.  If it needs a service that the deploy
+    updates, it could never try: that update is paused instead.
 """
 
 from collections.abc import Collection, Iterator
@@ -23,6 +24,8 @@ from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 
+_ByName = dict[str, Service]
+
 _by_awaited_service = Lookup(SERVICE, lambda service: service.update_status.awaits_images_of)
 
 
@@ -34,19 +37,19 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
     pruned = [service for service in written if service.pending_delete]
     staying = {name_of(service): service for service in written if not service.pending_delete}
     without_image = filter(None, (staying.get(name) or view.named(SERVICE, name) for name in lacking))
-    stuck = [service for service in without_image if _leaves_old_release(view, service, updated, pruned)]
+    stuck = [service for service in without_image if _leaves_old_release(view, service, staying, updated, pruned)]
     stuck_names = set(map(name_of, stuck))
     is_awaited = any(services_awaiting_image(view, service.id) for service in stuck)
     if not (is_awaited or pruned or updated.keys() - stuck_names):
         return
+    paused = {name: service for service in stuck for name in _updates_to_pause(view, service, staying, updated)}
     for service in stuck:
-        exempt = stuck_names if name_of(service) in updated else stuck_names | _all_needs(view, staying, service)
-        for name in updated.keys() - exempt:
+        for name in updated.keys() - stuck_names - paused.keys():
             _hold(updated[name], service, now)
         if name_of(service) in staying:
             service.missing_image = service.spec.task.container.image
-        if name_of(service) in updated:
-            _pause(service, now)
+    for name, service in paused.items():
+        _pause(updated[name], service.spec.task.container.image, now)
 
 
 def awaited_image(view: View, service: Service) -> str:
@@ -86,8 +89,13 @@ def _hold(service: Service, stuck: Service, now: Timestamp) -> None:
         status.awaits_images_of.append(stuck.id)
 
 
-def _pause(service: Service, now: Timestamp) -> None:
-    message = f"update paused before it began: no node has or can pull the image {service.spec.task.container.image}"
+def _updates_to_pause(view: View, stuck: Service, staying: _ByName, updated: _ByName) -> set[str]:
+    """Name the service itself if it has an update, and else the updated services that it needs."""
+    return {name_of(stuck)} if name_of(stuck) in updated else _all_needs(view, staying, stuck) & updated.keys()
+
+
+def _pause(service: Service, image: str, now: Timestamp) -> None:
+    message = f"update paused before it began: no node has or can pull the image {image}"
     paused = UpdateStatus(state=UpdateStatus.STATE_PAUSED, started_at=now, message=message, failed=True)
     service.update_status.CopyFrom(paused)
 
@@ -113,16 +121,20 @@ def _is_updated(view: View, service: Service) -> bool:
     return (is_resumed or is_replacing(old.spec, service.spec)) and not is_switched_off(service.spec)
 
 
-def _leaves_old_release(view: View, service: Service, updated: dict[str, Service], pruned: list[Service]) -> bool:
-    """Say whether a release that works would stay: the service's own, or that of a pruned service or a dependent."""
+def _leaves_old_release(
+    view: View, service: Service, staying: _ByName, updated: _ByName, pruned: list[Service]
+) -> bool:
+    """Say whether a release that works would stay: the service's own, or that of a pruned service or a caller."""
     if service.spec.update.failure_action != UpdateConfig.FAILURE_ACTION_PAUSE:
         return False
     if services_awaiting_image(view, service.id):
         return True
     tasks = _working_tasks(view, service)
     if not tasks:
-        dependents = (other for other in updated.values() if name_of(service) in _needs(other))
-        tasks = [task for other in (*pruned, *dependents) for task in _working_tasks(view, other)]
+        # Any other may call a new service. A mere guess pauses no update, for the image may still arrive.
+        is_free = service.id not in view.services and not _updates_to_pause(view, service, staying, updated)
+        callers = (other for other in updated.values() if is_free or name_of(service) in _needs(other))
+        tasks = [task for other in (*pruned, *callers) for task in _working_tasks(view, other)]
     elif name_of(service) not in updated and not is_job(service.spec):
         return False
     # The nodes of a task that was pulled without a pin may have a login or a route that the managers lack.
@@ -140,7 +152,7 @@ def _needs(service: Service) -> set[str]:
     return {need.service for need in service.spec.depends_on}
 
 
-def _all_needs(view: View, written: dict[str, Service], service: Service) -> set[str]:
+def _all_needs(view: View, written: _ByName, service: Service) -> set[str]:
     """Name the services that this one depends on, also through others."""
     found: set[str] = set()
     unvisited = _needs(service)
