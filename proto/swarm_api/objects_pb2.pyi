@@ -1343,6 +1343,7 @@ class Sockets(_message.Message):
     LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     DECIDE_FIELD_NUMBER: _builtins.int
     OPENED_AFTER_S_FIELD_NUMBER: _builtins.int
+    LOOKED_UP_FIELD_NUMBER: _builtins.int
     decide: _builtins.bool
     """the container has no health check, and its node can read its sockets"""
     opened_after_s: _builtins.int
@@ -1363,6 +1364,10 @@ class Sockets(_message.Message):
     def loopback_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """it has listened there on a loopback address"""
 
+    @_builtins.property
+    def looked_up(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the virtual IPs that its node's resolver has given it"""
+
     def __init__(
         self,
         *,
@@ -1372,10 +1377,11 @@ class Sockets(_message.Message):
         loopback_ports: _abc.Iterable[_builtins.int] | None = ...,
         decide: _builtins.bool = ...,
         opened_after_s: _builtins.int = ...,
+        looked_up: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "decide", b"decide", "loopback_ports", b"loopback_ports", "opened_after_s", b"opened_after_s", "ports", b"ports", "reached_ports", b"reached_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "decide", b"decide", "looked_up", b"looked_up", "loopback_ports", b"loopback_ports", "opened_after_s", b"opened_after_s", "ports", b"ports", "reached_ports", b"reached_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -68,6 +68,12 @@ class ReachedStack(SimulatedCluster):
             news.status.container.sockets.ports.extend(ports)
             self._report("n1", [news])
 
+    def look_up(self, image: str, address: str) -> None:
+        (task,) = self.tasks_with(image)
+        news = report(task.id, TASK_STATE_RUNNING)
+        news.status.container.sockets.looked_up.append(address)
+        self._report("n1", [news])
+
     def allow_everything(self) -> None:
         cluster = copy_of(self.snapshot.cluster)
         cluster.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED

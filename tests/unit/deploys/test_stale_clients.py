@@ -80,3 +80,15 @@ def test_a_name_that_just_goes_restarts_nothing(stack):
     before = fronts(stack)
     stack.up({"web": {"image": "web:80", "x-routes": ["a.test"]}, "other": {"image": "other:80"}})
     assert fronts(stack) == before
+
+
+@pytest.mark.parametrize("has_asked", [True, False])
+def test_any_other_service_is_restarted_only_if_it_was_given_the_address(stack, has_asked):
+    deploy(stack, BOTH, volumes=["/cache"])
+    stack.settle()
+    before = fronts(stack)
+    (address,) = stack.at_name("s_first" if has_asked else "s_second", "api")
+    stack.look_up("web:80", address)
+    deploy(stack, ["second"], volumes=["/cache"])
+    stack.settle()
+    assert fronts(stack).isdisjoint(before) == has_asked

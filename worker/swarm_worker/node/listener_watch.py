@@ -69,13 +69,16 @@ class _Watched:
     listeners: list[Listener] | None = None
     redirections: dict[Listener, str] = field(default_factory=dict)
     borrowings: set[Borrowing] = field(default_factory=set)
+    looked_up: set[str] = field(default_factory=set)  # virtual IPs
 
 
 class ListenerWatch:
     """The watch of one node."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: Agent, given_addresses: Callable[[], dict[str, list[str]]] = dict) -> None:
+        """Take the node's agent, and a function that asks its resolver (`net.dns.process.given_addresses`)."""
         self._agent = agent
+        self._given_addresses = given_addresses
         self._watched: dict[tuple[str, int], _Watched] = {}  # by task and process: a change starts again
 
     async def run(self) -> None:
@@ -96,6 +99,7 @@ class ListenerWatch:
         """Return at how many tasks it has looked."""
         before, self._watched = self._watched, {}
         looks = 0
+        given: dict[str, list[str]] = {}
         for record in self._agent.records:
             container = record.container
             if container is None or not _runs_on(record):
@@ -111,6 +115,9 @@ class ListenerWatch:
             if watched.due_s > now_s:
                 continue
             if reports_sockets(record.task) or self._ingress_address(record):
+                if not looks:
+                    given = await asyncio.to_thread(self._given_addresses)
+                watched.looked_up.update(*(given.get(joined.address, ()) for joined in record.task.networks))
                 await self._look(record, container, watched)
                 looks += 1
             watched.due_s = now_s + _pause_s(record, now_s - watched.news_s)
@@ -164,6 +171,8 @@ class ListenerWatch:
 
     def _report(self, record: TaskRecord, watched: _Watched, port: ImagePort, *, decide: bool) -> None:
         sockets = watched.history.sockets(decide=decide) if reports_sockets(record.task) else None
+        if sockets is not None:
+            sockets.looked_up.extend(sorted(watched.looked_up))
         if _runs_on(record) and (port, sockets) != (record.image_port, record.sockets):
             watched.news_s = time.monotonic()
             self._agent.post(PortsFound(record.task.id, port, sockets))

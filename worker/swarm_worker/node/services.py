@@ -10,6 +10,7 @@ role, and then starts a manager, or stops it and removes its data.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +32,7 @@ from swarm_worker.manager_link.channels import ChannelPool, open_session_channel
 from swarm_worker.manager_link.docker_view import DockerView
 from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels, call_method
+from swarm_worker.net.dns.process import given_addresses
 from swarm_worker.net.reconciler import Network
 from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.certificates import Certificates
@@ -108,6 +110,7 @@ class NodeServices:
             keep_log=self._keep_log,
             run_dir=config.run_dir,
         )
+        self._listener_watch = ListenerWatch(self.agent, partial(given_addresses, config.run_dir))
         self._log_keeper = LogKeeper(runtime, KeptLogs(config.kept_logs_dir), self.agent.assignments, self.agent.record)
         self._log_drain: LogDrainService = LogDrainService(config, node.node_id, self.agent.assignments, self._describe)
         self._traffic = Traffic(config.proxy_dir / ADMIN_SOCKET)
@@ -192,7 +195,7 @@ class NodeServices:
                 self._group.create_task(self._readings.run(), name="readings")
                 self._group.create_task(self._log_drain.run(), name="log drain")
                 self._group.create_task(self._traffic.run(), name="traffic")
-                self._group.create_task(ListenerWatch(self.agent).run(), name="listeners")
+                self._group.create_task(self._listener_watch.run(), name="listeners")
                 self._session_task = self._group.create_task(self.session.run(), name="session")
                 if endpoint := metrics_endpoint(self._config):
                     from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB

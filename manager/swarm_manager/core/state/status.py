@@ -107,6 +107,7 @@ def _keep_sockets(old: TaskStatus, status: TaskStatus, now: Timestamp) -> None:
     sockets.ports[:] = _union(sockets.ports, known.ports)
     sockets.reached_ports[:] = _union(sockets.reached_ports, known.reached_ports)
     sockets.loopback_ports[:] = _union(sockets.loopback_ports, known.loopback_ports)
+    sockets.looked_up[:] = sorted({*sockets.looked_up, *known.looked_up})[:_MAX_PORTS]
 
 
 def _union(ports: Iterable[int], others: Iterable[int]) -> list[int]:

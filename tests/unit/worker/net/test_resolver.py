@@ -160,6 +160,16 @@ async def test_malformed_packets_are_ignored(responder: Responder, port: int) ->
     assert found(await ask(port, "web")) == ["127.0.53.100"]
 
 
+async def test_it_remembers_a_virtual_ip_for_as_long_as_its_client_lives(responder: Responder, port: int) -> None:
+    await ask(port, "tasks.web")
+    assert responder.given == {}
+    await ask(port, "web")
+    responder.load(responder.zones)
+    assert responder.given == {ASKER: {"127.0.53.100"}}
+    responder.load(Zones({"red": ZONE}, {}))
+    assert responder.given == {}
+
+
 async def test_an_address_in_use_is_reported(port: int) -> None:
     responder = Responder(Upstream(Path("/nonexistent")))
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as holder:

@@ -56,7 +56,7 @@ class ResolverProcess:
                 self._write(zones)
             status = self._ensure()
             if changed or status["sequence"] != self._sequence:
-                status = self._command("load")
+                status = _command(self._run_dir, "load")
             if "failed" in status:
                 raise ResolverError(f"The resolver could not load its zones: {status['failed']}.")
             self._published = zones.encode(self._sequence)
@@ -71,7 +71,7 @@ class ResolverProcess:
             if not (self._run_dir / resolver.CONTROL_SOCKET).exists():
                 return
             with contextlib.suppress(ResolverError):
-                self._command("stop")
+                _command(self._run_dir, "stop")
             for child in self._children:
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     child.wait(_ANSWER_TIMEOUT_S)
@@ -85,7 +85,7 @@ class ResolverProcess:
         with self._lock:
             self._unwatch()
 
-    # -- its files and its socket
+    # -- its files
 
     def _write(self, zones: Zones) -> None:
         self._run_dir.mkdir(parents=True, exist_ok=True)
@@ -95,25 +95,6 @@ class ResolverProcess:
             write_private(path, zones.encode(self._sequence).encode(), durable=False)
         except OSError as error:
             raise ResolverError(f"The zones file {path} could not be written: {error.strerror}.") from error
-
-    def _connect(self) -> socket.socket:
-        connection = socket.socket(socket.AF_UNIX)
-        try:
-            connection.settimeout(_ANSWER_TIMEOUT_S)
-            connection.connect(str(self._run_dir / resolver.CONTROL_SOCKET))
-        except OSError as error:
-            connection.close()
-            raise ResolverError(f"The resolver does not answer: {error}.") from error
-        return connection
-
-    def _command(self, operation: str) -> dict[str, Any]:
-        with self._connect() as connection, connection.makefile("rb") as answers:
-            try:
-                connection.sendall(json.dumps({"op": operation}).encode() + b"\n")
-                status: dict[str, Any] = json.loads(answers.readline())
-            except (OSError, ValueError) as error:
-                raise ResolverError(f"The resolver does not answer: {error}.") from error
-        return status
 
     # -- the process
 
@@ -125,14 +106,14 @@ class ResolverProcess:
             self._unwatch()
             status = self._start()
         if self._watch is None and not self._closed.is_set():
-            self._watch = self._connect()
+            self._watch = _connect(self._run_dir)
             self._watch.settimeout(None)
             threading.Thread(target=self._watched, args=(self._watch,), name="resolver-watch", daemon=True).start()
         return status
 
     def _status_or_none(self) -> dict[str, Any] | None:
         with contextlib.suppress(ResolverError):
-            return self._command("status")
+            return _command(self._run_dir, "status")
         return None
 
     def _start(self) -> dict[str, Any]:
@@ -189,3 +170,31 @@ class ResolverProcess:
     def _reap(self) -> None:
         """Collect the children that have ended."""
         self._children = [child for child in self._children if child.poll() is None]
+
+
+def given_addresses(run_dir: Path) -> dict[str, list[str]]:
+    """Return the virtual IPs that each task was given, by its address. Without a resolver there are none."""
+    with contextlib.suppress(ResolverError):
+        return dict(_command(run_dir, "given").get("given", {}))
+    return {}
+
+
+def _connect(run_dir: Path) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX)
+    try:
+        connection.settimeout(_ANSWER_TIMEOUT_S)
+        connection.connect(str(run_dir / resolver.CONTROL_SOCKET))
+    except OSError as error:
+        connection.close()
+        raise ResolverError(f"The resolver does not answer: {error}.") from error
+    return connection
+
+
+def _command(run_dir: Path, operation: str) -> dict[str, Any]:
+    with _connect(run_dir) as connection, connection.makefile("rb") as answers:
+        try:
+            connection.sendall(json.dumps({"op": operation}).encode() + b"\n")
+            status: dict[str, Any] = json.loads(answers.readline())
+        except (OSError, ValueError) as error:
+            raise ResolverError(f"The resolver does not answer: {error}.") from error
+    return status

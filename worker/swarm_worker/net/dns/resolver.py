@@ -5,7 +5,7 @@ the worker is restarted or upgraded.  It holds no state of its own: the zones ar
 atomically before it sends `load` over the control socket; every lookup after the reply sees them.
 
     zones file      <run>/resolver.json     written by the worker (process.py)
-    control socket  <run>/resolver.sock     one JSON document on each line: {"op": "load" | "status" | "stop"}
+    control socket  <run>/resolver.sock     one JSON document on each line: {"op": "load" | "status" | "given" | "stop"}
     pid file        <run>/resolver.pid      locked while the process lives: at most one resolver for a run directory
 
 Replacement: a new resolver loads the zones and binds the same addresses (SO_REUSEPORT) while the old one still answers,
@@ -68,7 +68,7 @@ class Resolver:
         """Serve the zones file. Raises OSError or ValueError when it cannot be read, and keeps the old zones then."""
         document = json.loads(self._zones_file.read_text())
         zones = Zones.from_json(document)
-        self._responder.zones = zones
+        self._responder.load(zones)
         self._sequence = int(document["sequence"])
         await self.bind()
 
@@ -97,6 +97,10 @@ class Resolver:
     def status(self) -> dict[str, Any]:
         return {"version": self._version, "pid": os.getpid(), "sequence": self._sequence, "errors": self._errors}
 
+    def given_addresses(self) -> dict[str, list[str]]:
+        """Return the virtual IPs that each of the node's tasks was given, by its address."""
+        return {client: sorted(given) for client, given in self._responder.given.items()}
+
 
 class Control:
     """The control socket."""
@@ -119,6 +123,8 @@ class Control:
                 await self._resolver.load()
             elif operation == "stop":
                 self._stopped.set()
+            elif operation == "given":
+                return {**self._resolver.status(), "given": self._resolver.given_addresses()}
         except (OSError, ValueError, KeyError, TypeError) as error:
             return {**self._resolver.status(), "failed": str(error)}
         return self._resolver.status()

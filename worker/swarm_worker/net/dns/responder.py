@@ -16,9 +16,15 @@ class Responder:
 
     def __init__(self, upstream: Upstream) -> None:
         self.zones = Zones({}, {})
+        self.given: dict[str, set[str]] = {}  # the virtual IPs that each of the node's tasks was given, by its address
         self._upstream = upstream
         # One for each type: clients ask for A and AAAA at once, and would skip every other address.
         self._turns = {qtype: count() for qtype in (wire.A, wire.AAAA, wire.ANY)}
+
+    def load(self, zones: Zones) -> None:
+        """Answer from these zones, and forget the clients and virtual IPs that they lack."""
+        self.zones = zones
+        self.given = {key: given & zones.virtual_ips for key, given in self.given.items() if key in zones.clients}
 
     def answer_now(self, query: wire.Query, gateway: str, client: str, *, tcp: bool) -> bytes | None:
         """The answer to a query that `client` sent to `gateway`; None when it takes `answer_later`."""
@@ -31,6 +37,7 @@ class Responder:
             return None
         if found.verdict is Verdict.FOREIGN:
             return self._upstream.cached(query, found.name_servers, tcp=tcp)
+        self._note_given(client, found)
         return self._from_zones(query, found, tcp=tcp)
 
     async def answer_later(self, query: wire.Query, gateway: str, client: str, *, tcp: bool) -> bytes:
@@ -42,10 +49,16 @@ class Responder:
         if found.verdict is Verdict.FOREIGN:
             answer = await self._forward(query, found, client, tcp=tcp)
         else:
+            self._note_given(client, found)
             answer = self._from_zones(query, found, tcp=tcp)
         if not found.is_certain and wire.code(answer) == wire.NXDOMAIN:
             return wire.status(query, wire.REFUSED)  # only the client's own resolver knows all of its networks
         return answer
+
+    def _note_given(self, client: str, found: Lookup) -> None:
+        virtual_ips = self.zones.virtual_ips.intersection(found.addresses)
+        if virtual_ips and client in self.zones.clients:
+            self.given.setdefault(client, set()).update(virtual_ips)
 
     async def _forward(self, query: wire.Query, found: Lookup, client: str, *, tcp: bool) -> bytes:
         own = self.zones.gateways

@@ -94,6 +94,11 @@ class Zones:
     def _names(self) -> dict[str, ServiceNames]:
         return {key: ServiceNames(zone.services, zone.plain_containers) for key, zone in self.networks.items()}
 
+    @cached_property
+    def virtual_ips(self) -> frozenset[str]:
+        """The virtual IPs of all services, as IPv4 addresses."""
+        return frozenset(service.virtual_ip for zone in self.networks.values() for service in zone.services)
+
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
         """The zones in a parsed zones file. Raises KeyError, TypeError or ValueError for any other document."""
