@@ -80,6 +80,24 @@ async def test_a_pipe_fails_with_any_of_its_commands(tmp_path, sh, command):
         await image._run("The load", TaskCommand(command=command), stdin=io.BytesIO())
 
 
+@pytest.mark.parametrize("sh", ["dash", "bash"])
+async def test_a_pipe_that_fails_without_a_word_is_named_and_its_remedy_works(tmp_path, sh):
+    image = Image(tmp_path, sh=sh, bash="bash", grep="grep")
+    script = "echo head; echo '# no rows' | grep -v '^#' | cat"
+    with pytest.raises(RefusedError, match=r"A pipe fails .* begin with 'set \+o pipefail;'"):
+        await image.dump("sh", "-c", script)
+    with pytest.raises(RefusedError, match="A pipe fails"):
+        await image._run("The hook", TaskCommand(command=["sh", "-c", script]))
+    assert await image.dump("sh", "-c", f"set +o pipefail; {script}") == (b"head\n", [])
+
+
+@pytest.mark.parametrize("script", ["exit 1", "set +o pipefail; echo | cat; exit 1", "cat /missing | cat"])
+async def test_no_other_failure_is_told_to_ignore_its_pipe(tmp_path, script):
+    with pytest.raises(RefusedError) as refusal:
+        await Image(tmp_path, sh="bash").dump("sh", "-c", script)
+    assert "+o pipefail" not in str(refusal.value)
+
+
 async def test_a_script_prints_the_same_when_bash_stands_in_for_dash(tmp_path):
     image = Image(tmp_path, sh="dash", bash="bash")
     assert await image.dump("sh", "-c", r"cat; echo -n 'a\tb' {1,2} | cat") == (b"a\tb {1,2}", [])

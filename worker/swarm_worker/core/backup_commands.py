@@ -12,6 +12,7 @@ _PIPE = re.compile(r"(?<![|>\\])\|(?!\|)")
 _QUOTED = r"""'[^']*'|"(?:\\.|[^"\\])*\""""
 _RUNS_SCRIPT = rf"(?:^|[\s/;&|(])(?:su|runuser|{'|'.join(_SHELLS)})\s[^|;&'\"]*?(?<=\s){_SCRIPT_OPTION.pattern}\s+"
 _RUNS_DUMP = 'trap : HUP; (exec "$@") </dev/null || exit;'
+_SETS_PIPEFAIL = "set -o pipefail; "
 _BASH_AS_DASH = ("bash", "+B", "-O", "xpg_echo")  # no {a,b}, and `echo` reads backslashes
 
 
@@ -44,8 +45,13 @@ def with_pipefail(command: Sequence[str], shell: str, pipefail: Pipefail) -> lis
     index = command.index(shell)
     program = _BASH_AS_DASH if pipefail is Pipefail.BASH else (shell,)
     script = _script(command[index + 1 :])
-    rest = [f"set -o pipefail; {word}" if word == script else word for word in command[index + 1 :]]
+    rest = [_SETS_PIPEFAIL + word if word == script else word for word in command[index + 1 :]]
     return [*command[:index], *program, *rest]
+
+
+def fails_with_its_pipe(command: Sequence[str]) -> bool:
+    """Say whether `with_pipefail` has made a script of this command, which does not turn that off."""
+    return any(word.startswith(_SETS_PIPEFAIL) and "+o pipefail" not in word for word in command)
 
 
 def has_inner_pipe(command: Sequence[str]) -> bool:

@@ -19,6 +19,8 @@ from swarm_worker.tasks.runtime import RefusedError
 _LAST_WORDS_BYTES = 300
 _NOT_STARTED = (126, 127)  # exit codes
 _BROKEN_PIPE = 141
+_PIPE_RULE = "A pipe fails if any of its commands does"
+_QUIET_FAILURE = "such as a grep that selects nothing; if that is meant, begin with 'set +o pipefail;'"
 _DUMP = "The dump command"
 _WARNING = re.compile(r"^raftswarm-warning: ([ -~]+)", re.MULTILINE)  # as the recipes of databases print it
 
@@ -75,7 +77,7 @@ class TaskCommands(CommandRpcs):
         try:
             return Pipefail(end.exit_code)
         except ValueError:
-            raise _failure("The task's shell", end, b"") from None
+            raise _failure("The task's shell", command, end, b"") from None
 
     async def _marked_output(self, command: TaskCommand, warnings: list[str]) -> AsyncGenerator[bytes]:
         """Yield a dump.  A random mark follows it on the same stream, so the mark's arrival proves it whole."""
@@ -114,7 +116,7 @@ class TaskCommands(CommandRpcs):
                 if may_be_cut and output.end == MAY_BE_CUT:
                     continue
                 if output.end.exit_code or output.end.error:
-                    raise _failure(what, output.end, last_words)
+                    raise _failure(what, command, output.end, last_words)
         if warnings is not None:
             warnings.extend(_WARNING.findall(last_words.decode(errors="replace")))
 
@@ -137,11 +139,13 @@ def _reworded(command: TaskCommand, words: Sequence[str]) -> TaskCommand:
     return copy
 
 
-def _failure(what: str, end: ProcessEnd, last_words: bytes) -> RefusedError:
+def _failure(what: str, command: TaskCommand, end: ProcessEnd, last_words: bytes) -> RefusedError:
     words = " ".join((end.error or last_words.decode(errors="replace")).split())
     why = "".join(filter(str.isprintable, words)).rstrip(".")
     if not why and end.exit_code == _BROKEN_PIPE:
         why = "a command of its pipe did not read all of its input; if that is meant, begin with 'set +o pipefail;'"
+    elif backup_commands.fails_with_its_pipe(command.command) and not end.error:
+        why = f"{why}. {_PIPE_RULE}" if why else f"it printed no error. {_PIPE_RULE}, {_QUIET_FAILURE}"
     return RefusedError(f"{what} failed with exit code {end.exit_code}: {why or 'it printed no error'}.")
 
 
