@@ -175,6 +175,12 @@ class BackupTest(_message.Message):
     ENDED_S_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     WAS_LOADED_FIELD_NUMBER: _builtins.int
+    IS_DEFAULT_FIELD_NUMBER: _builtins.int
+    STARTED_S_FIELD_NUMBER: _builtins.int
+    REST_UNTIL_S_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
+    LOADED_S_FIELD_NUMBER: _builtins.int
+    LOADED_BYTES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """set while one is under way"""
     snapshot_id: _builtins.str
@@ -185,6 +191,18 @@ class BackupTest(_message.Message):
     """why that failed; empty: it passed"""
     was_loaded: _builtins.bool
     """it passed, and a container of the service loaded the dump"""
+    is_default: _builtins.bool
+    """neither a user nor a schedule has asked for it, so it gives way to other work"""
+    started_s: _builtins.int
+    """when a default test began"""
+    rest_until_s: _builtins.int
+    """no default test begins earlier"""
+    obstacle: _builtins.str
+    """why a default test was put off without a result; empty again after the next result"""
+    loaded_s: _builtins.int
+    """when a test last loaded a dump; 0: never, or only under 0.4"""
+    loaded_bytes: _builtins.int
+    """the size of that dump"""
     def __init__(
         self,
         *,
@@ -193,10 +211,16 @@ class BackupTest(_message.Message):
         ended_s: _builtins.int = ...,
         error: _builtins.str = ...,
         was_loaded: _builtins.bool = ...,
+        is_default: _builtins.bool = ...,
+        started_s: _builtins.int = ...,
+        rest_until_s: _builtins.int = ...,
+        obstacle: _builtins.str = ...,
+        loaded_s: _builtins.int = ...,
+        loaded_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "id", b"id", "snapshot_id", b"snapshot_id", "was_loaded", b"was_loaded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "id", b"id", "is_default", b"is_default", "loaded_bytes", b"loaded_bytes", "loaded_s", b"loaded_s", "obstacle", b"obstacle", "rest_until_s", b"rest_until_s", "snapshot_id", b"snapshot_id", "started_s", b"started_s", "was_loaded", b"was_loaded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

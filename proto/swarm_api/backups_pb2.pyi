@@ -160,12 +160,15 @@ class BackupStatus(_message.Message):
     VERDICT_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     LAST_GOOD_FIELD_NUMBER: _builtins.int
+    LOADED_S_FIELD_NUMBER: _builtins.int
     next_s: _builtins.int
     """when the next is due; 0: never"""
     awaits_state: _builtins.bool
     """the target's copy of the cluster's state is about to learn of the latest backup"""
     state_warning: _builtins.str
     """says that this has failed"""
+    loaded_s: _builtins.int
+    """when a test last loaded a dump; 0: never, or the manager is of 0.4"""
     @_builtins.property
     def series(self) -> _backup_state_pb2.BackupSeries:
         """without the commands of its run"""
@@ -197,10 +200,11 @@ class BackupStatus(_message.Message):
         verdict: _overview_pb2.Judgement | None = ...,
         remedy: _types_pb2.Remedy | None = ...,
         last_good: _backup_state_pb2.BackupRecord | None = ...,
+        loaded_s: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_good", b"last_good", "policy", b"policy", "remedy", b"remedy", "series", b"series", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_state", b"awaits_state", "last_good", b"last_good", "next_s", b"next_s", "policy", b"policy", "remedy", b"remedy", "series", b"series", "state_warning", b"state_warning", "verdict", b"verdict"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_state", b"awaits_state", "last_good", b"last_good", "loaded_s", b"loaded_s", "next_s", b"next_s", "policy", b"policy", "remedy", b"remedy", "series", b"series", "state_warning", b"state_warning", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,10 +32,15 @@ class StageRestoreRequest(_message.Message):
     LOADERS_FIELD_NUMBER: _builtins.int
     COMPANIONS_FIELD_NUMBER: _builtins.int
     IS_TEST_FIELD_NUMBER: _builtins.int
+    IS_DEFAULT_TEST_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """one that this node has completed is not done again"""
     is_test: _builtins.bool
     """start empty, swap nothing, and discard the result"""
+    is_default_test: _builtins.bool
+    """A test that no one has asked for. It spares the node's disk and memory, and ends with UNAVAILABLE unless the dump
+    or its load is at fault.
+    """
     @_builtins.property
     def parts(self) -> _containers.RepeatedCompositeFieldContainer[_node_backups_pb2.RestoreSnapshotRequest]:
         """the task of a `load` is one of the loaders"""
@@ -54,10 +59,11 @@ class StageRestoreRequest(_message.Message):
         loaders: _abc.Iterable[Global___DumpLoader] | None = ...,
         companions: _abc.Iterable[_builtins.str] | None = ...,
         is_test: _builtins.bool = ...,
+        is_default_test: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "id", b"id", "is_test", b"is_test", "loaders", b"loaders", "parts", b"parts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "id", b"id", "is_default_test", b"is_default_test", "is_test", b"is_test", "loaders", b"loaders", "parts", b"parts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1232,6 +1232,7 @@ class BackupPolicy(_message.Message):
     TIMEOUT_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLICATED_FIELD_NUMBER: _builtins.int
+    NEVER_TESTED_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1243,11 +1244,13 @@ class BackupPolicy(_message.Message):
     consistency: Global___BackupPolicy.Consistency.ValueType
     """not with `dump`"""
     test_schedule: _builtins.str
-    """of test restores; empty: none"""
+    """of test restores; empty: none, but the dumps of a `database` get default tests"""
     database: Global___BackupPolicy.Database.ValueType
     """in place of `dump` and `load`"""
     replicated: _builtins.bool
     """the service keeps all copies equal: one ready replica dumps, and loads while it runs"""
+    never_tested: _builtins.bool
+    """neither default tests nor the cluster's `test_schedule`"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1294,10 +1297,11 @@ class BackupPolicy(_message.Message):
         timeout: _duration_pb2.Duration | None = ...,
         database: Global___BackupPolicy.Database.ValueType = ...,
         replicated: _builtins.bool = ...,
+        never_tested: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,7 +8,7 @@ from swarm_api.compose.load import Project
 from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.section import Section, Warnings, scalar_text
 from swarm_api.compose.volumes import Volume, long_volumes
-from swarm_api.spec.backups import COMMANDS, runs_commands
+from swarm_api.spec.backups import COMMANDS, runs_commands, set_tests
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.syntax.quantities import parse_bool, parse_duration
 from swarm_api.syntax.retention import parse_retention
@@ -85,12 +85,12 @@ def _policy(section: Section) -> BackupPolicy:
         target=section.parse("target", _text) or "",
         schedule=section.parse("schedule", _text) or "",
         time_zone=section.parse("timezone", _text) or "",
-        test_schedule=section.parse("test", _text) or "",
         replicated=bool(section.parse("replicated", _switch)),
         keep=section.parse("keep", parse_retention),
         timeout=section.parse("timeout", lambda value: parse_duration(_text(value))),
         restore_after=section.parse("restore_after", lambda value: parse_duration(_text(value))),
     )
+    set_tests(policy, section.parse("test", _text) or "")
     if chosen := section.parse("consistency", lambda word: parse_choice(BackupPolicy.Consistency, word, "consistency")):
         policy.consistency = chosen
     for key in COMMANDS:

@@ -33,6 +33,12 @@ def without_commands(policy: BackupPolicy) -> BackupPolicy:
     return BackupPolicy(**{field.name: value for field, value in policy.ListFields() if field.name not in COMMANDS})
 
 
+def set_tests(policy: BackupPolicy, text: str) -> None:
+    """Give the policy a schedule of test restores, or none at all for "never". An empty text leaves the default."""
+    policy.never_tested = text.strip().lower() == "never"
+    policy.test_schedule = "" if policy.never_tested else text
+
+
 def service_backup_problems(spec: ServiceSpec) -> Iterator[str]:
     """Yield a sentence for each fault in the policies of a service."""
     mounts = {mount.target: mount for mount in spec.task.container.mounts}

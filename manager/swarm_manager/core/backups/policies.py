@@ -118,8 +118,16 @@ def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
     for layer in (DEFAULT_POLICY, inherited, own):
         if layer.HasField("keep"):
             policy.ClearField("keep")
+        if layer.test_schedule or layer.never_tested:
+            policy.ClearField("test_schedule")
+            policy.ClearField("never_tested")
         policy.MergeFrom(layer)
     return with_recipe(policy)
+
+
+def has_default_tests(policy: BackupPolicy) -> bool:
+    """Say whether a policy with all defaults gets test restores that it does not ask for."""
+    return bool(policy.database) and not policy.test_schedule and not policy.never_tested
 
 
 def target_of(view: View, policy: BackupPolicy) -> BackupTarget | None:

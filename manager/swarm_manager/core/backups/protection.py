@@ -11,7 +11,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.syntax.retention import retention_text
 from swarm_api.text.durations import duration
 
-from swarm_manager.core.backups.policies import Covered, covered_copies, target_of
+from swarm_manager.core.backups.policies import Covered, covered_copies, has_default_tests, target_of
 from swarm_manager.core.backups.timing import next_time_s
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.objects import copy_of
@@ -98,10 +98,14 @@ def _less_careful(old: BackupPolicy, new: BackupPolicy) -> Iterator[str]:
         yield f"no longer have {' and '.join(map(repr, dropped))}"
     if new.consistency < old.consistency and not new.HasField("dump"):
         yield f"no longer {'stop' if old.consistency == old.CONSISTENCY_STOP else 'pause'} the tasks that write"
-    if old.test_schedule and not new.test_schedule:
+    if _is_tested(old) and not _is_tested(new):
         yield "are no longer tested"
     if old.HasField("restore_after") and not new.HasField("restore_after"):
         yield "are no longer restored automatically when their node is lost"
+
+
+def _is_tested(policy: BackupPolicy) -> bool:
+    return bool(policy.test_schedule) or has_default_tests(policy)
 
 
 def _redirected(before: View, old: BackupPolicy, after: View, new: BackupPolicy) -> Iterator[str]:
