@@ -46,7 +46,7 @@ from swarm_manager.core.backups.restored_state import is_reading_targets
 from swarm_manager.core.backups.restores import begin, lacks_dump, record_at, refuse_second
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
-from swarm_manager.core.schedule.copies import Copy, place_of
+from swarm_manager.core.data.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.snapshot import Snapshot, View

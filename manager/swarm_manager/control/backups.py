@@ -43,8 +43,8 @@ from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.backups.unprotected import unprotected_data
 from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.cluster.stored_images import image_backups
+from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal
-from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS

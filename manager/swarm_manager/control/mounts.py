@@ -14,6 +14,11 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.references import visible_members
 from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.data.claims import (
+    services_of,
+)
+from swarm_manager.core.data.copies import copy_on
+from swarm_manager.core.data.folders import untie
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.container_folders import FolderError, place_container
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
@@ -32,8 +37,6 @@ from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.releases import admitted_spec
-from swarm_manager.core.schedule.copies import copy_on
-from swarm_manager.core.schedule.folder_ties import untie
 from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
@@ -105,8 +108,7 @@ def _services_of_stack(view: View, stack: str) -> set[str]:
     if view.named(STACK, stack) is not None:
         return set(map(name_of, members_of(view, SERVICE, stack)))
     own = members_of(view, VOLUME, stack)
-    users = {user.partition("/")[0] for volume in own for data in volume.data for user in data.users}
-    return {name for name in users if is_in(stack, name)}
+    return {name for volume in own for data in volume.data for name in services_of(data) if is_in(stack, name)}
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:

@@ -19,7 +19,7 @@ from swarm_manager.core.access.changes import changed_subjects, changes_access, 
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import given_by, has_admin
-from swarm_manager.core.schedule.inherited_mounts import origin_of_unrecorded
+from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
 from swarm_manager.core.state.policies import deciding_namespace, policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError

@@ -7,7 +7,7 @@ from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.backups.protection import lost_protection
-from swarm_manager.core.schedule.copy_backups import services_of
+from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.snapshot import View
 

@@ -13,8 +13,8 @@ from swarm_api.types_pb2 import Mount
 from swarm_manager.control.permitted import sees, visible
 from swarm_manager.control.references import references, route_secrets
 from swarm_manager.core.allocate.allocator import joins_ingress
+from swarm_manager.core.data.inherited_mounts import is_inherited
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 

@@ -10,11 +10,11 @@ from swarm_api.states import has_left, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import find, sees
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.data.volume_work import Work, explain, work_on
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
-from swarm_manager.core.schedule.volume_work import Work, explain, work_on
 from swarm_manager.core.schedule.ways_out import node_argument, restore_command, restore_recorded
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.objects import is_live

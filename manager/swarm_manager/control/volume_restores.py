@@ -23,11 +23,11 @@ from swarm_manager.control.volume_checks import (
     unreachable,
 )
 from swarm_manager.control.writes import check_spec
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, note_given_up, place_of
+from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored, tasks_given_up
 from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, note_given_up, place_of
-from swarm_manager.core.schedule.volume_work import Work
 from swarm_manager.core.schedule.ways_out import restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError

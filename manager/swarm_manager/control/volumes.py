@@ -1,4 +1,4 @@
-"""Volumes: which nodes have the data of which name.  The scheduler records them (`core/schedule/volumes.py`)."""
+"""Volumes: which nodes have the data of which name.  The scheduler records them (`core/data/volumes.py`)."""
 
 from collections.abc import Callable, Collection, Mapping
 
@@ -45,10 +45,10 @@ from swarm_manager.control.volume_checks import (
 )
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
+from swarm_manager.core.data.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
+from swarm_manager.core.data.inherited_mounts import is_inherited
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move, writers
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
-from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.schedule.ways_out import ways_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View

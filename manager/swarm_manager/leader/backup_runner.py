@@ -26,7 +26,7 @@ from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
 from swarm_manager.core.backups.timing import due_s, until_next_minute_s
 from swarm_manager.core.backups.turns import backups_to_run
-from swarm_manager.core.schedule.volume_work import Work, stopped_for
+from swarm_manager.core.data.volume_work import Work, stopped_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import BackupJob, Repositories

@@ -7,8 +7,8 @@ from contextlib import suppress
 from swarm_api.kinds import CLUSTER, NODE, VOLUME
 from swarm_api.objects_pb2 import Volume
 
+from swarm_manager.core.data.copies import BLOCKED, copy_on
 from swarm_manager.core.orchestrate.data_search import answered, questions
-from swarm_manager.core.schedule.copies import BLOCKED, copy_on
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError

@@ -17,7 +17,7 @@ from swarm_manager.core.backups.checks import (
     series_plan,
 )
 from swarm_manager.core.backups.state_copies import lagging_target
-from swarm_manager.core.schedule.volume_work import is_restoring
+from swarm_manager.core.data.volume_work import is_restoring
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import ManagerError
 from swarm_manager.leader.backup_job import Repositories, unlock_after_former_leader

@@ -20,12 +20,9 @@ from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
+from swarm_manager.core.data.copies import BLOCKED, copy_on
 from swarm_manager.core.orchestrate.budget import blocked, charged
 from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
-from swarm_manager.core.schedule.copies import (
-    BLOCKED,
-    copy_on,
-)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls

@@ -28,13 +28,13 @@ from swarm_manager.control.service_checks import refuse_privileges
 from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.volumes import lost_volumes
 from swarm_manager.control.writes import check_spec
+from swarm_manager.core.data.mounts import bound_paths
+from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.mounts.new_binds import new_paths
 from swarm_manager.core.mounts.volume_settings import with_new_settings
-from swarm_manager.core.schedule.folders import bound_paths
-from swarm_manager.core.schedule.volumes import nodes_of_volume
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost

@@ -16,8 +16,8 @@ from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.writes import write
+from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.orchestrate.partner_moves import PartnerMove, moved_task, partner_move
-from swarm_manager.core.schedule.folders import bound_paths
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized

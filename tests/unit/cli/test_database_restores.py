@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.kinds import VOLUME
-from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.test_backup_restores import shop as shop

@@ -10,7 +10,7 @@ from swarm_api.restic.targets import STATE_REPOSITORY
 from swarm_manager.control.backup_repositories import opened
 from swarm_manager.core.backups.restored_state import caught_up, settled
 from swarm_manager.core.backups.state_copies import known_snapshots
-from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.target_reader import read_targets

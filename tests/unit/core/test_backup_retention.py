@@ -7,7 +7,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data, mark_of, note_doubts, with_accepted
 from swarm_manager.core.backups.retention import staying_ids
 from swarm_manager.core.backups.runs import succeed
-from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.state.times import only_utc
 
 from tests.unit.core.simulated import SimulatedCluster

@@ -9,11 +9,11 @@ from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Cluster, Node, Task, Volume
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, FoundData, Mount, RestartPolicy
+from swarm_manager.core.data.copies import adopt
+from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
 from swarm_manager.core.orchestrate.data_search import answered, questions
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.schedule.copies import adopt
-from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of
 from swarm_worker.core import effects, events
 from swarm_worker.core.events import Container, Phase, Step

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.types_pb2 import Mount
-from swarm_manager.core.schedule.volumes import local_volumes
+from swarm_manager.core.data.mounts import local_volumes
 from swarm_worker.tasks.binds import provide_sources
 from swarm_worker.tasks.runtime import RefusedError
 

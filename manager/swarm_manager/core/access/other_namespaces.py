@@ -19,6 +19,10 @@ from swarm_api.specs_pb2 import ClusterSpec
 
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.images import named_by, own_names, versions_of
+from swarm_manager.core.data.claims import (
+    claims_on,
+    set_claims,
+)
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.node_resources import image_keys
 from swarm_manager.core.state.objects import copy_of
@@ -116,7 +120,7 @@ class _Filter:
 
     def _filter_users(self, volume: Volume) -> None:
         for copy in (*volume.data, *volume.displaced):
-            _keep(copy.users, lambda user: self._sees_service(user.partition("/")[0]))
+            set_claims(copy, [claim for claim in claims_on(copy) if self._sees_service(claim.service)])
         for service in list(volume.left_by):
             if not self._sees_service(service):
                 del volume.left_by[service]

@@ -11,7 +11,7 @@ from swarm_api.kinds import name_of
 
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, series_named
-from swarm_manager.core.schedule.copies import Copy, place_of
+from swarm_manager.core.data.copies import Copy, place_of
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

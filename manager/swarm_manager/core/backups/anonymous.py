@@ -5,14 +5,16 @@ from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
 
+from swarm_manager.core.data.claims import (
+    slots_of,
+)
 from swarm_manager.core.state.snapshot import View
 
 
 def origin_of(view: View, series: BackupSeries) -> Volume.Anonymous:
     """Return the slot and path of the volume. A stack's service inherits it, unless the slot has another by now."""
     spec = series.spec
-    slots = (user.removeprefix(f"{spec.owner}/") for user in spec.users)
-    slot = int(next(filter(str.isdecimal, slots), 0))
+    slot = min(slots_of(spec, spec.owner), default=0)
     origin = Volume.Anonymous(service=spec.owner, slot=slot, target=spec.anonymous_target)
     kept = (view.volumes[volume_id] for volume_id in view.volumes_by_heir.get(spec.owner, ()))
     has_rival = any(_fills(volume, origin, series.restore.node_id) for volume in kept)

@@ -9,7 +9,7 @@ from swarm_manager.core.backups.moments import job_id
 from swarm_manager.core.backups.restores import end
 from swarm_manager.core.backups.runs import fail
 from swarm_manager.core.backups.unattended import end_test
-from swarm_manager.core.schedule.volume_work import is_restoring
+from swarm_manager.core.data.volume_work import is_restoring
 
 CANCELLED = "It was cancelled."
 

@@ -11,9 +11,9 @@ from swarm_api.states import has_options
 
 from swarm_manager.core.backups.loaders import Loader, loader_of
 from swarm_manager.core.backups.restore_places import is_away
+from swarm_manager.core.data.copies import copy_on, holds_data, place_of
+from swarm_manager.core.data.volume_work import Work, why_held
 from swarm_manager.core.orchestrate.lost_copies import restored
-from swarm_manager.core.schedule.copies import copy_on, holds_data, place_of
-from swarm_manager.core.schedule.volume_work import Work, why_held
 from swarm_manager.core.state.snapshot import View
 
 

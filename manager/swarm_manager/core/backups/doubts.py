@@ -15,7 +15,7 @@ from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import PATH_KIND_SHARED
 
-from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns

@@ -20,11 +20,11 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskS
 
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring
+from swarm_manager.core.data.copies import copy_on
+from swarm_manager.core.data.inherited_mounts import inherit, kept_for
+from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
 from swarm_manager.core.releases import admitted_spec
-from swarm_manager.core.schedule.copies import copy_on
-from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for
-from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View

@@ -20,11 +20,15 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 from swarm_manager.core.backups.databases import with_recipe
 from swarm_manager.core.backups.doubts import mark_of
 from swarm_manager.core.backups.replicas import chosen_copy, shared_series
+from swarm_manager.core.data.claims import (
+    Claim,
+    has_claim,
+    services_of,
+)
+from swarm_manager.core.data.copies import Copy, holds_data
+from swarm_manager.core.data.volume_work import is_restoring as is_restoring
 from swarm_manager.core.releases import admitted_spec
-from swarm_manager.core.schedule.copies import Copy, holds_data
-from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
-from swarm_manager.core.schedule.folders import folder_user
-from swarm_manager.core.schedule.volume_work import is_restoring as is_restoring
+from swarm_manager.core.schedule.copy_backups import series_of_copies
 from swarm_manager.core.state.derived import Excerpts, Lookup
 from swarm_manager.core.state.snapshot import View
 
@@ -184,7 +188,7 @@ def _candidates(view: View, volume: Volume, named: list[BackupSeries]) -> list[B
 
 def _has_changed_hands(view: View, folder: Volume, owner: str) -> bool:
     """Say whether the folder is left to other namespaces, whose data the owner of its backups must not get."""
-    is_placed = any(folder_user(owner) in copy.users for copy in folder.data)
+    is_placed = any(has_claim(copy, Claim(owner)) for copy in folder.data)
     if is_placed and not folder.of_containers:  # then the deploys say whose it is
         return False
     services = filter(None, (view.named(SERVICE, name) for copy in folder.data for name in services_of(copy)))

@@ -13,6 +13,11 @@ from swarm_api.text.durations import duration
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, has_default_tests, target_of
 from swarm_manager.core.backups.timing import next_time_s
+from swarm_manager.core.data.claims import (
+    Claim,
+    claims_on,
+    set_claims,
+)
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -62,13 +67,13 @@ def _rolled_out(before: View, after: View, protected: list[Covered]) -> View:
         txn.delete(SERVICE.number, service.id)
         if not service.pending_delete:
             txn.put(SERVICE.number, Service(id=service.id, spec=service.spec))
-            users.append(f"{name_of(service)}/1")
+            users.append(Claim(name_of(service), 1))
     # A renamed service takes the data over. Only those of these users count that mount the volume.
     for volume_id in {covered.volume.id for covered in protected}:
         if volume := after.volumes.get(volume_id):
             volume = copy_of(volume)
             for copy in volume.data:
-                copy.users.extend(users)
+                set_claims(copy, [*claims_on(copy), *users])
             txn.put(VOLUME.number, volume)
     return txn
 

@@ -8,9 +8,15 @@ from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.states import is_folder
 
 from swarm_manager.core.backups.policies import series_named
-from swarm_manager.core.schedule.folders import folder_user, machine_paths
-from swarm_manager.core.schedule.inherited_mounts import kept_for
-from swarm_manager.core.schedule.volumes import records_of
+from swarm_manager.core.data.claims import (
+    Claim,
+    claims_on,
+    drop_claims,
+    set_claims,
+)
+from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.mounts import machine_paths
+from swarm_manager.core.data.volumes import records_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -25,10 +31,11 @@ def renamed_records(view: View, container: Service, new_name: str) -> Iterator[V
         if volume.anonymous.service == old_name:
             volume.anonymous.service = new_name
         for copy in volume.data:
-            users = (f"{new_name}/1" if user == f"{old_name}/1" else user for user in copy.users)
-            copy.users[:] = list(dict.fromkeys(users))
-        if is_folder(volume):
-            _rename_user(volume, folder_user(old_name), folder_user(new_name))
+            _rename_claim(copy, Claim(old_name, 1), Claim(new_name, 1))
+        for copy in list(volume.data) if is_folder(volume) else ():
+            # The container keeps its own places, and gets none of an earlier one that had its new name.
+            drop_claims(volume, copy, lambda claim: claim == Claim(new_name))
+            _rename_claim(copy, Claim(old_name), Claim(new_name))
         if volume != known:
             yield volume
         for series in map(copy_of, series_named(view, name_of(volume))):
@@ -37,9 +44,5 @@ def renamed_records(view: View, container: Service, new_name: str) -> Iterator[V
                 yield series
 
 
-def _rename_user(folder: Volume, old: str, new: str) -> None:
-    """The container keeps its own places, and gets none of an earlier one that had its new name."""
-    for copy in list(folder.data):
-        copy.users[:] = [new if user == old else user for user in copy.users if user != new]
-        if not copy.users:
-            folder.data.remove(copy)
+def _rename_claim(copy: Volume.NodeData, old: Claim, new: Claim) -> None:
+    set_claims(copy, [new if claim == old else claim for claim in claims_on(copy)])

@@ -11,9 +11,9 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.templates import as_pattern
 
-from swarm_manager.core.schedule.copies import BLOCKED, Copy
-from swarm_manager.core.schedule.volume_work import is_restoring
-from swarm_manager.core.schedule.volumes import needed_copies
+from swarm_manager.core.data.copies import BLOCKED, Copy
+from swarm_manager.core.data.volume_work import is_restoring
+from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 

@@ -11,11 +11,14 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.data.claims import (
+    maker_of,
+    services_of,
+)
+from swarm_manager.core.data.copies import Copy, place_of
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
-from swarm_manager.core.schedule.copies import Copy, place_of
-from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -132,7 +135,7 @@ def misfits(view: View, group: Sequence[Covered], node_id: str) -> Iterator[str]
             service, bare = view.services[task.service_id], copy_of(task)
             del bare.spec.container.mounts[:]
             is_named_by_node = any(".Node." in mount.source for mount in task.spec.container.mounts)
-            is_maker = covered.copy.users[0].startswith(f"{name_of(service)}/")
+            is_maker = maker_of(covered.copy) == name_of(service)
             if is_maker and not is_successor and (is_named_by_node or is_on_every_node(service.spec)):
                 yield f"is not named {place_of(view, covered.copy)}, and {name_of(service)} has data for each node"
             elif not is_on_every_node(service.spec) and (why := why_unfit(view, bare, view.nodes[node_id])):

@@ -13,7 +13,7 @@ from swarm_api.states import is_moving
 
 from swarm_manager.core.backups.policies import is_restoring, series_named
 from swarm_manager.core.backups.restores import end
-from swarm_manager.core.schedule.copies import Copy, adopt, copy_on
+from swarm_manager.core.data.copies import Copy, adopt, copy_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

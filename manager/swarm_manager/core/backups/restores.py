@@ -31,10 +31,10 @@ from swarm_manager.core.backups.loaders import loader_for, loads_live
 from swarm_manager.core.backups.moments import latest_whole
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
+from swarm_manager.core.data.copies import Copy, copy_on, note_given_up, place_of
+from swarm_manager.core.data.folders import is_used_elsewhere
+from swarm_manager.core.data.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.orchestrate.lost_copies import restored
-from swarm_manager.core.schedule.copies import Copy, copy_on, note_given_up, place_of
-from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
-from swarm_manager.core.schedule.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

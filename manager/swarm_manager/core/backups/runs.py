@@ -16,13 +16,13 @@ from swarm_manager.core.backups.doubts import accept, follow_copy, has_other_dat
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.replicas import is_refilled
 from swarm_manager.core.backups.retention import staying_ids
+from swarm_manager.core.data.copies import BLOCKED, place_of
+from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.data.volume_work import Work, why_held
 from swarm_manager.core.rehearsal import (
     REHEARSAL,
     is_rehearsal,
 )
-from swarm_manager.core.schedule.copies import BLOCKED, place_of
-from swarm_manager.core.schedule.volume_work import Work, why_held
-from swarm_manager.core.schedule.volumes import local_data
 from swarm_manager.core.schedule.ways_out import restore_recorded
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View

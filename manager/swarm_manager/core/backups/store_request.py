@@ -13,7 +13,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, copy_of_series
 from swarm_manager.core.backups.runs import obstacles, tasks_with
-from swarm_manager.core.schedule.folder_ties import is_used_elsewhere
+from swarm_manager.core.data.folders import is_used_elsewhere
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 

@@ -11,7 +11,7 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.backups.policies import Covered, target_of, with_defaults
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.runs import current_series, obstacles
-from swarm_manager.core.schedule.copies import place_of
+from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.snapshot import View
 

@@ -6,7 +6,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.spec.field_diff import changed_fields
 
-from swarm_manager.core.schedule.copies import Copy, holds_data, place_of
+from swarm_manager.core.data.copies import Copy, holds_data, place_of
 from swarm_manager.core.state.snapshot import View
 
 _WORDS = {VolumeMove.PHASE_CHECKING: "moving", VolumeMove.PHASE_DONE: "moved", VolumeMove.PHASE_FAILED: "not moved"}

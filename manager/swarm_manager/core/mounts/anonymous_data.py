@@ -6,8 +6,8 @@ from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ContainerSpec
 
+from swarm_manager.core.data.inherited_mounts import kept_for, mount_over
 from swarm_manager.core.mounts.findings import Findings
-from swarm_manager.core.schedule.inherited_mounts import kept_for, mount_over
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 

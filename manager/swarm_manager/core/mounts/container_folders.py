@@ -22,15 +22,15 @@ from swarm_api.spec.host_paths import data_folder, is_below, with_parents
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of
+from swarm_manager.core.data.folders import is_tied, recorded_nodes
+from swarm_manager.core.data.mounts import bound_paths, machine_paths
 from swarm_manager.core.mounts.findings import MountTerms
 from swarm_manager.core.mounts.folder_places import first_task, folder_record
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
-from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.filters import admits, filters_for, soft_rules
-from swarm_manager.core.schedule.folder_ties import is_tied
-from swarm_manager.core.schedule.folders import bound_paths, machine_paths, recorded_nodes
 from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.schedule.projects import partner_node, preferred_node
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded

@@ -9,7 +9,7 @@ Theory of operation
     once for the group, and a service that needs a node takes the best one that is open to it.  So they come together
     whenever their constraints and data allow it.
 
-    The result is recorded with the deploy, for the scheduler (`core/schedule/folders.py`).
+    The result is recorded with the deploy, for the scheduler (`core/data/folders.py`).
 """
 
 from collections import Counter
@@ -28,17 +28,22 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_left, is_folder
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
+from swarm_manager.core.data.claims import (
+    Claim,
+    claims_on,
+    has_claim,
+    set_claims,
+)
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of
+from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie
+from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.filters import admits, filters_for
-from swarm_manager.core.schedule.folder_ties import tied_copies, untie
-from swarm_manager.core.schedule.folders import folder_user, recorded_nodes
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
-from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -100,15 +105,15 @@ def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Times
         for left in [data for data in record.data if nodes and data.node_id not in nodes]:
             untie(record, left, service)
     known = {data.node_id: copy_of(data) for data in record.data}
-    users = {data.node_id: set(data.users) - set(map(folder_user, places)) for data in record.data}
+    users = {data.node_id: set(claims_on(data)) - set(map(Claim, places)) for data in record.data}
     for service, nodes in places.items():
         for node_id in nodes:
-            users.setdefault(node_id, set()).add(folder_user(service))
+            users.setdefault(node_id, set()).add(Claim(service))
     del record.data[:]
-    for node_id, names in sorted(users.items()):
-        if names:
+    for node_id, claims in sorted(users.items()):
+        if claims:
             record.data.append(known.get(node_id) or Copy(node_id=node_id, created_at=now, state=Copy.STATE_PLANNED))
-            record.data[-1].users[:] = sorted(names)
+            set_claims(record.data[-1], sorted(claims, key=str))
             record.data[-1].only_found &= not any(node_id in nodes for nodes in places.values())
     return record
 
@@ -254,7 +259,7 @@ class _FolderPlacer:
         copies = (
             () if recorded_nodes(self._view, path, service) else copies_of(self._view, self._view.named(VOLUME, path))
         )
-        return [copy for copy in copies if folder_user(service) in copy.users]
+        return [copy for copy in copies if has_claim(copy, Claim(service))]
 
     def _may_be_returning(self, member: _Member) -> bool:
         """Say whether a machine that has just joined may have had a folder of the service as an earlier node."""

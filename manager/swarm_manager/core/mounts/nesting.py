@@ -11,8 +11,8 @@ from swarm_api.control_pb2 import DeployStackRequest, NestedMount
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ContainerSpec
 
+from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.findings import Findings
-from swarm_manager.core.schedule.volumes import nodes_of_volume
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

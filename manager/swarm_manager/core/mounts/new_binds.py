@@ -5,11 +5,12 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.specs_pb2 import ServiceSpec
 
+from swarm_manager.core.data.folders import recorded_nodes
+from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.mounts.findings import MountTerms
 from swarm_manager.core.mounts.folder_places import Places, folders_to_place
 from swarm_manager.core.mounts.path_facts import PathFacts, node_names, written_copies
 from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.schedule.folders import bound_paths, recorded_nodes
 from swarm_manager.core.state.snapshot import View
 
 

@@ -6,8 +6,8 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.spec.host_paths import is_below, with_parents
 from swarm_api.types_pb2 import PATH_KIND_SHARED
 
+from swarm_manager.core.data.copies import Copy, copies_of
 from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.schedule.copies import Copy, copies_of
 from swarm_manager.core.state.snapshot import View
 
 _NAMED_NODES = 5  # in one sentence

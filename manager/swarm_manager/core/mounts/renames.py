@@ -13,8 +13,15 @@ from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_folder
 
+from swarm_manager.core.data.claims import (
+    MAX_USERS,
+    Claim,
+    add_claim,
+    claims_on,
+    count_claims,
+    services_of,
+)
 from swarm_manager.core.mounts.findings import Findings
-from swarm_manager.core.schedule.volumes import MAX_USERS
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -30,7 +37,7 @@ def inherited_volumes(
     for heir, container in arriving.items():
         formers = _most_alike(container, leaving)
         for volume in sorted(view.volumes.values(), key=name_of) if formers else ():
-            services = {user.partition("/")[0] for copy in volume.data for user in copy.users}
+            services = {service for copy in volume.data for service in services_of(copy)}
             if len(services) > 1 and services & formers and not is_folder(volume):
                 _hand_on(records.setdefault(name_of(volume), copy_of(volume)), formers, heir, findings)
     return records
@@ -60,16 +67,16 @@ def _hand_on(volume: Volume, formers: set[str], heir: str, findings: Findings) -
             f"The new service {heir} may replace {' or '.join(sorted(formers))}, which had different copies of the "
             f"volume {name_of(volume)}; deploy the old names, then rename one service at a time."
         )
-    elif sum(len(copy.users) for copy in volume.data) + len(left) <= MAX_USERS:
+    elif count_claims(volume) + len(left) <= MAX_USERS:
         for slot, (place,) in left.items():
-            volume.data[place].users.append(f"{heir}/{slot}")
+            add_claim(volume.data[place], Claim(heir, slot))
 
 
-def _places(volume: Volume, services: set[str]) -> dict[str, set[int]]:
+def _places(volume: Volume, services: set[str]) -> dict[int, set[int]]:
     """Return the positions in `volume.data` of the copies that each numbered slot of these services uses."""
-    places: dict[str, set[int]] = {}
+    places: dict[int, set[int]] = {}
     for place, copy in enumerate(volume.data):
-        for service, _, slot in (user.partition("/") for user in copy.users):
-            if service in services and slot.isdigit():
+        for service, slot in claims_on(copy):
+            if service in services and slot is not None:
                 places.setdefault(slot, set()).add(place)
     return places

@@ -1,7 +1,6 @@
 """The verdict on a drain: it is done when the node has no tasks, and those that it had have found other nodes."""
 
 from collections.abc import Callable
-from itertools import chain
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import WaitDrainedResponse
@@ -10,13 +9,12 @@ from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_ended, is_at_rest, is_failure, is_moving, is_wanted
 
+from swarm_manager.core.data.homes import homes
 from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.healing import eviction_blocked
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.volume_removal import volumes_of
-from swarm_manager.core.schedule.folders import nodes_with_folders
-from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -91,7 +89,7 @@ def _describe(task: Task, node: str, reason: str) -> str:
 
 def _comes_from(view: View, task: Task, node_id: str) -> bool:
     """Say whether the task's slot last ran on the node, or needs data that are there."""
-    places = chain(nodes_with_folders(view, task), nodes_with_data(view, task))
+    places = homes(view, task)
     if any(node_ids == {node_id} for _, node_ids in places):
         return True
     previous = view.tasks.get(task.replaces)

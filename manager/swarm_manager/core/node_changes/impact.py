@@ -13,15 +13,18 @@ from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import is_folder, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE, RestartPolicy
 
+from swarm_manager.core.data.claims import (
+    services_of,
+    slots_of,
+)
+from swarm_manager.core.data.copies import Copy, holds_data, is_lost
+from swarm_manager.core.data.folders import holds_slots, recorded_nodes
+from swarm_manager.core.data.volumes import records_of
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import restart_policy
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.copies import Copy, holds_data, is_lost
-from swarm_manager.core.schedule.folder_ties import holds_slots, tied_slots
-from swarm_manager.core.schedule.folders import recorded_nodes
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
@@ -114,7 +117,7 @@ def _stranded(view: View, after: View, changes: NodeChanges) -> Iterator[Strande
 
 def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
     """Yield the services, stopped ones too, that depend on the copy.  A global one does without the node."""
-    for name in sorted({user.partition("/")[0] for user in copy.users}):
+    for name in services_of(copy):
         service = view.named(SERVICE, name)
         if service is None or service.pending_delete or is_on_every_node(service.spec):
             continue
@@ -129,7 +132,7 @@ def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
 
 def _reaches(view: View, service: Service, volume: Volume, copy: Copy) -> bool:
     """Say whether the service may start where the copy is.  Of a folder, it takes any that is recorded for it."""
-    has_choice = is_folder(volume) and not (holds_slots(copy) and tied_slots(copy, name_of(service)))
+    has_choice = is_folder(volume) and not (holds_slots(copy) and slots_of(copy, name_of(service)))
     places = recorded_nodes(view, name_of(volume), name_of(service)) if has_choice else {copy.node_id}
     return any(_admits(view.nodes[node_id], service) for node_id in places if node_id in view.nodes)
 

@@ -28,11 +28,11 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.data.volume_work import Work, explain, work_on
 from swarm_manager.core.node_changes.reboot_tasks import is_replaced, movable_tasks, ready_tasks, services_on
 from swarm_manager.core.orchestrate.budget import blocked
 from swarm_manager.core.orchestrate.progress import progress, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import slot_key
-from swarm_manager.core.schedule.volume_work import Work, explain, work_on
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns

@@ -5,7 +5,7 @@ Theory of operation
     file is written there.  Until then nothing is at stake, and the task moves and is updated as any stateless one.
 
     Then the volume is recorded under the engine's name, and becomes a mount of that task and of all later ones in its
-    slot (`schedule/inherited_mounts.py`).  From here on it is a local volume like any other, under the same rules.
+    slot (`data/inherited_mounts.py`).  From here on it is a local volume like any other, under the same rules.
 
     The report may come when the task's successor exists already: the program saved as it stopped, or its node was
     away.  That successor is replaced, unless it has data too.  Then its own count, and the others are only recorded.
@@ -21,11 +21,14 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.data.claims import (
+    add_claim,
+    claim_of,
+)
+from swarm_manager.core.data.copies import Copy
+from swarm_manager.core.data.inherited_mounts import heir_key, inherit, mount_over
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
 from swarm_manager.core.orchestrate.slot_release import fallback_revision
-from swarm_manager.core.schedule.copies import Copy
-from swarm_manager.core.schedule.inherited_mounts import heir_key, inherit, mount_over
-from swarm_manager.core.schedule.volumes import user_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import ns
@@ -95,7 +98,8 @@ def _new_record(txn: PlanningTransaction, task: Task, found: AnonymousVolume) ->
             volume.spec.annotations.labels.update(mount.volume_labels)
     if STACK_LABEL in service.labels:
         volume.spec.annotations.labels[STACK_LABEL] = service.labels[STACK_LABEL]
-    copy = volume.data.add(node_id=task.node_id, users=[user_of(task)], state=Copy.STATE_PRESENT, created_at=txn.now)
+    copy = volume.data.add(node_id=task.node_id, state=Copy.STATE_PRESENT, created_at=txn.now)
+    add_claim(copy, claim_of(task))
     if task.node_id in txn.nodes:
         copy.node_name = txn.nodes[task.node_id].description.hostname
     return volume

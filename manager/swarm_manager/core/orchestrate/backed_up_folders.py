@@ -17,15 +17,21 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import PATH_KIND_SHARED
 
+from swarm_manager.core.data.claims import (
+    MAX_USERS,
+    Claim,
+    add_claim,
+    count_claims,
+    has_claim,
+    services_of,
+    slots_of,
+)
+from swarm_manager.core.data.copies import Copy, checks_data, copy_on
+from swarm_manager.core.data.folders import held_folders, holds_slots, recorded_nodes, untie
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.found_data import has_started
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.releases import admitted_spec
-from swarm_manager.core.schedule.copies import Copy, checks_data, copy_on
-from swarm_manager.core.schedule.copy_backups import services_of
-from swarm_manager.core.schedule.folder_ties import holds_slots, tie, tied_slots, untie
-from swarm_manager.core.schedule.folders import held_folders, recorded_nodes
-from swarm_manager.core.schedule.volumes import MAX_USERS
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -85,12 +91,12 @@ def _tie_slots(txn: PlanningTransaction, service: Service, folder: Volume) -> No
     wanted = {task.slot for task in txn.tasks_of_service(service.id).values() if is_wanted(task)}
     for copy in list(folder.data):
         if tasks and not holds_slots(copy):
-            untie(folder, copy, name, tied_slots(copy, name) - wanted)
+            untie(folder, copy, name, slots_of(copy, name) - wanted)
     if not txn.tasks_of_service(service.id):
         _inherit_ties(txn, service, folder)
     if not any(name in services_of(copy) for copy in folder.data):
         _follow_old_series(txn, service, folder)
-    slots = {slot for copy in folder.data for slot in tied_slots(copy, name)}
+    slots = {slot for copy in folder.data for slot in slots_of(copy, name)}
     folder.has_slot_gaps |= max(slots, default=0) > len(slots)
 
 
@@ -110,9 +116,8 @@ def _started_tasks(view: View, service: Service, path: str) -> list[Task]:
 
 def _follow_task(txn: PlanningTransaction, folder: Volume, name: str, task: Task) -> None:
     """Tie the task's slot to its node: a backup must have the data that the service really uses."""
-    user = f"{name}/{task.slot}"
-    former = next((copy for copy in folder.data if task.slot and user in copy.users), None)
-    if former is None and sum(len(copy.users) for copy in folder.data) >= MAX_USERS:
+    former = next((copy for copy in folder.data if task.slot and has_claim(copy, Claim(name, task.slot))), None)
+    if former is None and count_claims(folder) >= MAX_USERS:
         return
     is_checked = any(data.name == name_of(folder) for data in task.data)
     if former is not None and (former.node_id == task.node_id or not is_live(task)):
@@ -127,7 +132,7 @@ def _follow_task(txn: PlanningTransaction, folder: Volume, name: str, task: Task
             copy.created_at.CopyFrom(former.created_at)
     elif copy.state == Copy.STATE_PLANNED and not is_checked:
         copy.state = Copy.STATE_PRESENT
-    tie(copy, name, task.slot)
+    add_claim(copy, Claim(name, task.slot))
     if former is not None:
         untie(folder, former, name, [task.slot])
 
@@ -137,15 +142,15 @@ def _inherit_ties(view: View, service: Service, folder: Volume) -> None:
     name = name_of(service)
     rules = NodeRules(service)
     placed = recorded_nodes(view, name_of(folder), name) if is_standalone(service) else frozenset()
-    taken = {0}.union(*(tied_slots(copy, name) for copy in folder.data))
+    taken = {0}.union(*(slots_of(copy, name) for copy in folder.data))
     for copy in sorted(folder.data, key=lambda copy: -ns(copy.created_at)):
         if copy.node_id in view.nodes and not rules.allow(view.nodes[copy.node_id]):
             continue
         if placed and copy.node_id not in placed:
             continue
         formers = (other for other in services_of(copy) if _may_replace(view, service, other))
-        for slot in sorted({slot for former in formers for slot in tied_slots(copy, former)} - taken):
-            tie(copy, name, slot)
+        for slot in sorted({slot for former in formers for slot in slots_of(copy, former)} - taken):
+            add_claim(copy, Claim(name, slot))
             taken.add(slot)
 
 
@@ -162,8 +167,8 @@ def _follow_old_series(txn: PlanningTransaction, service: Service, folder: Volum
     """Record the copies that 0.3 backed up without a record, for a service that runs nowhere now."""
     name = name_of(service)
     named = (series for series in txn.backup_series.values() if name_of(series) == name_of(folder) and series.records)
-    own = [series for series in named if name in services_of(Copy(users=series.spec.users))]
-    if any(tied_slots(Copy(users=series.spec.users), name) for series in own):  # it had a record, which a user removed
+    own = [series for series in named if name in services_of(series.spec)]
+    if any(slots_of(series.spec, name) for series in own):  # it had a record, which a user removed
         return
     own.sort(key=lambda series: (-series.records[-1].taken_s, series.id))
     for slot, series in enumerate(own, start=1):
@@ -171,4 +176,4 @@ def _follow_old_series(txn: PlanningTransaction, service: Service, folder: Volum
         if copy is None:
             copy = folder.data.add(node_id=series.spec.node_id, created_at=txn.now, state=Copy.STATE_PRESENT)
             copy.node_name = series.spec.node_name
-        tie(copy, name, 0 if is_on_every_node(service.spec) else slot)
+        add_claim(copy, Claim(name, 0 if is_on_every_node(service.spec) else slot))

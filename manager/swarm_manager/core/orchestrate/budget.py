@@ -20,10 +20,11 @@ from swarm_api.states import is_wanted
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING, Remedy
 
+from swarm_manager.core.data.mounts import has_local_data, local_data
+from swarm_manager.core.data.volumes import must_release_volume
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner, sidecars_of
-from swarm_manager.core.schedule.volumes import has_local_data, local_data, must_release_volume
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View

@@ -5,12 +5,18 @@ from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_wanted
 
+from swarm_manager.core.data.claims import (
+    Claim,
+    add_claim,
+    drop_claims,
+    has_claim,
+    services_of,
+)
+from swarm_manager.core.data.copies import Copy, copy_on, holds_data
+from swarm_manager.core.data.folders import is_tied
+from swarm_manager.core.data.mounts import bound_paths, machine_paths
 from swarm_manager.core.orchestrate.backed_up_folders import store_folder
 from swarm_manager.core.orchestrate.found_data import has_started
-from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
-from swarm_manager.core.schedule.copy_backups import services_of
-from swarm_manager.core.schedule.folder_ties import is_tied
-from swarm_manager.core.schedule.folders import bound_paths, folder_user, machine_paths
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -29,10 +35,10 @@ def adopt_folders(txn: PlanningTransaction, container: Service) -> None:
     node_id = next((node_id for node_id in started if not txn.node_is_gone(node_id)), None)
     if node_id is None:
         return
-    user = folder_user(name_of(container))
+    claim = Claim(name_of(container))
     for path in paths:
         known = txn.named(VOLUME, path) or Volume()
-        if any(user in copy.users for copy in known.data):
+        if any(has_claim(copy, claim) for copy in known.data):
             continue
         folder = copy_of(known)
         folder.spec.annotations.name, folder.of_containers = path, True
@@ -40,7 +46,7 @@ def adopt_folders(txn: PlanningTransaction, container: Service) -> None:
         if copy is None:
             copy = folder.data.add(node_id=node_id, created_at=txn.now, state=Copy.STATE_PRESENT)
             copy.node_name = txn.name_of_node(node_id)
-        copy.users.append(user)
+        add_claim(copy, claim)
         copy.only_found = False
         store_folder(txn, folder)
 
@@ -50,16 +56,14 @@ def release_folders(txn: PlanningTransaction, container: Service) -> None:
     paths = bound_paths(container.spec.task)
     if not paths or txn.named(SERVICE, name_of(container)) is not None:
         return
-    user = folder_user(name_of(container))
+    claim = Claim(name_of(container))
     for known in filter(None, (txn.named(VOLUME, path) for path in paths)):
         folder = copy_of(known)
-        for copy in [copy for copy in folder.data if user in copy.users]:
+        for copy in [copy for copy in folder.data if has_claim(copy, claim)]:
             formers = sum(txn.named(SERVICE, name) is None for name in services_of(copy))
             is_unused = not container.run.number and not holds_data(copy)
             if is_unused or formers > MAX_FORMER_USERS or name_of(folder) in machine_paths(container.spec.task):
-                copy.users.remove(user)
-            if not copy.users:
-                folder.data.remove(copy)
+                drop_claims(folder, copy, lambda other: other == claim)
         if folder != known:
             store_folder(txn, folder)
     unused = [folder for folder in txn.volumes.values() if folder.of_containers and _may_be_forgotten(txn, folder)]

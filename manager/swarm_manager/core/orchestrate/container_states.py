@@ -10,9 +10,9 @@ from swarm_api.states import is_at_rest, is_standalone, was_given_files
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.access.container_names import docker_name
+from swarm_manager.core.data.folders import folder_copies
+from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.orchestrate.standalone import is_away, needs_another_node, task_of
-from swarm_manager.core.schedule.folders import folder_copies
-from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 

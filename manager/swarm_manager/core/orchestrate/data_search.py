@@ -8,14 +8,9 @@ from swarm_api.objects_pb2 import Volume
 from swarm_api.states import has_engine, is_folder, is_moving
 from swarm_api.types_pb2 import FoundData
 
+from swarm_manager.core.data.copies import BLOCKED, Copy, checks_data, copy_on
+from swarm_manager.core.data.folders import is_tied
 from swarm_manager.core.orchestrate.found_data import note_found, strays
-from swarm_manager.core.schedule.copies import (
-    BLOCKED,
-    Copy,
-    checks_data,
-    copy_on,
-)
-from swarm_manager.core.schedule.folder_ties import is_tied
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns

@@ -38,15 +38,15 @@ from swarm_api.types_pb2 import (
     TASK_STATE_STARTING,
 )
 
+from swarm_manager.core.data.copies import BLOCKED
+from swarm_manager.core.data.folders import holds_slots
+from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.backed_up_folders import bound_folders
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.routes.own_router import routing_ports
-from swarm_manager.core.schedule.copies import BLOCKED
-from swarm_manager.core.schedule.folder_ties import holds_slots
-from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import copy_of, is_live, is_serving, node_ports
 from swarm_manager.core.state.retiring import retiring_after

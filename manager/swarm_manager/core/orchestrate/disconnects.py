@@ -24,10 +24,10 @@ from swarm_api.states import has_left, is_wanted
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_REMOVE, UpdateConfig
 
+from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.data.volume_work import is_restoring
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import is_end_awaited
-from swarm_manager.core.schedule.volume_work import is_restoring
-from swarm_manager.core.schedule.volumes import local_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import merge_reports

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import (
     NodeState,
 )
 
+from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.parted_tasks import may_be_parted, networks_to_join, own_networks
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
@@ -23,7 +24,6 @@ from swarm_manager.core.releases import held_spec
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.network_faults import should_move
-from swarm_manager.core.schedule.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import is_held

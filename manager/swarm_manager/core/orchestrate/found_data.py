@@ -19,8 +19,14 @@ from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.states import is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_COMPLETE, TASK_STATE_STARTING, FoundData
 
-from swarm_manager.core.schedule.copies import Copy, copy_on, expectation, forget_given_up, holds_data
-from swarm_manager.core.schedule.volumes import user_of
+from swarm_manager.core.data.claims import (
+    claim_of,
+    claims_on,
+    has_claim,
+    services_of,
+    set_claims,
+)
+from swarm_manager.core.data.copies import Copy, copy_on, expectation, forget_given_up, holds_data
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -47,7 +53,8 @@ def judge_reports(txn: PlanningTransaction, service_id: str) -> None:
                     _set_present(txn, copy, "")
                 txn.put(OBJECT_KIND_VOLUME, volume)
             is_right = found.id == copy.id != "" if found else has_started(task)
-            is_of_other_slot = found and expected.is_new and not is_folder(volume) and user_of(task) not in copy.users
+            is_own = is_folder(volume) or has_claim(copy, claim_of(task))
+            is_of_other_slot = found and expected.is_new and not is_own
             if is_right and not is_of_other_slot and copy.state == Copy.STATE_PRESENT:
                 expected.CopyFrom(expectation(expected.name, copy))
         txn.put(OBJECT_KIND_TASK, judged)
@@ -85,8 +92,8 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
             copy.state = Copy.STATE_MISSING
     elif (former := _brought_along(view, volume, view.nodes[node_id], found)) is not None:
         copy = copy or volume.data.add(node_id=node_id, created_at=former.created_at)
-        owners = {user.partition("/")[0] for user in former.users}  # their other slots were sent here for a new copy
-        copy.users[:] = [*former.users, *(user for user in copy.users if user.partition("/")[0] not in owners)]
+        owners = services_of(former)  # their other slots were sent here for a new copy
+        set_claims(copy, [*claims_on(former), *(claim for claim in claims_on(copy) if claim.service not in owners)])
         volume.data.remove(former)
         _set_present(view, copy, found.id)
     elif copy is not None and found.id:

@@ -19,9 +19,9 @@ from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.releases import held_revisions, release_of_task, specs_until
-from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View

@@ -15,8 +15,8 @@ from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.data.copies import Copy, adopt, copies_of, copy_on
 from swarm_manager.core.orchestrate.volume_removal import drop_copy, holders
-from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, copy_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns

@@ -5,9 +5,9 @@ from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.written_data import is_local
 from swarm_api.states import has_left, is_folder
 
-from swarm_manager.core.schedule.copies import Copy, is_usable, place_of
-from swarm_manager.core.schedule.folders import folder_copies
-from swarm_manager.core.schedule.volumes import can_mount, needed_copies
+from swarm_manager.core.data.copies import Copy, is_usable, place_of
+from swarm_manager.core.data.folders import folder_copies
+from swarm_manager.core.data.volumes import can_mount, needed_copies
 from swarm_manager.core.schedule.ways_out import as_sentence, start_empty, ways_on
 from swarm_manager.core.state.snapshot import View
 

@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 
+from swarm_manager.core.data.inherited_mounts import anonymous_targets
 from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.data_search import newcomers
@@ -38,7 +39,6 @@ from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, ti
 from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.routes.kept_targets import wrong_target
-from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View

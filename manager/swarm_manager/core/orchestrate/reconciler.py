@@ -11,6 +11,8 @@ from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
+from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
+from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
 from swarm_manager.core.orchestrate.data_waits import awaits_writer
 from swarm_manager.core.orchestrate.parted_tasks import networks_to_join, own_networks
@@ -18,9 +20,7 @@ from swarm_manager.core.orchestrate.proofs import Witnesses
 from swarm_manager.core.orchestrate.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
-from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View

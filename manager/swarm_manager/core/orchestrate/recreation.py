@@ -23,12 +23,19 @@ from swarm_api.spec._recreation import has_health_test
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted, quorum_of
 
+from swarm_manager.core.data.claims import (
+    Claim,
+    claim_of,
+    claims_on,
+    has_claim,
+)
+from swarm_manager.core.data.copies import Copy, copy_on, holds_data, place_of
+from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.data.volume_work import why_held
+from swarm_manager.core.data.volumes import needed_copies, records_of
 from swarm_manager.core.orchestrate.lost_copies import missed_since_ns, without_copy
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.roll_call import ask
-from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data, place_of
-from swarm_manager.core.schedule.volume_work import why_held
-from swarm_manager.core.schedule.volumes import local_volumes, needed_copies, records_of, user_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, readable_ns, timestamp
@@ -134,7 +141,8 @@ class _Replica:
         """Say whether the node is gone, or a leader that died has given up only some of the copies there."""
         volumes = (self._txn.named(VOLUME, name) for name in local_volumes(self.task, Node()))
         elsewhere = (volume for volume in volumes if volume and copy_on(volume, node_id) is None)
-        displaced = (volume for volume in elsewhere if any(user_of(self.task) in old.users for old in volume.displaced))
+        claim = claim_of(self.task)
+        displaced = (volume for volume in elsewhere if any(has_claim(old, claim) for old in volume.displaced))
         return self._txn.node_is_gone(node_id) or any(node_id in volume.given_up_node_ids for volume in displaced)
 
     def _down_nodes(self) -> list[Node]:
@@ -146,7 +154,7 @@ class _Replica:
         for volume, copy in self._copies:
             if not self._has_left(copy.node_id):
                 yield f"Its volume {name_of(volume)} is on {place_of(view, copy)}, which is up."
-            if any(_writes(view, user, volume) for user in copy.users if user != user_of(self.task)):
+            if any(_writes(view, claim, volume) for claim in claims_on(copy) if claim != claim_of(self.task)):
                 yield f"Another replica or service also writes its copy of {name_of(volume)}."
             if work := why_held(view, volume, [copy.node_id]):
                 yield work
@@ -178,9 +186,9 @@ def _ready(view: View, service: Service) -> list[Task]:
     return [task for task in checked if view.is_ready(task)]
 
 
-def _writes(view: View, user: str, volume: Volume) -> bool:
-    """Say whether a recorded user of a copy is of a lasting service that still writes the volume."""
-    service = view.named(SERVICE, user.partition("/")[0])
+def _writes(view: View, claim: Claim, volume: Volume) -> bool:
+    """Say whether a claim on a copy is of a lasting service that still writes the volume."""
+    service = view.named(SERVICE, claim.service)
     if service is None or is_job(service.spec):
         return False
     writable = (mount for mount in service.spec.task.container.mounts if not mount.read_only)

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Task, Volume
 
-from swarm_manager.core.schedule.copies import copy_on
-from swarm_manager.core.schedule.inherited_mounts import slot_of
+from swarm_manager.core.data.copies import copy_on
+from swarm_manager.core.data.inherited_mounts import slot_of
 from swarm_manager.core.schedule.ways_out import nodes_with_other_data
 from swarm_manager.core.state.snapshot import View
 

@@ -6,11 +6,11 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
+from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.volumes import records_of, slots_with_data
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import recreate
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.schedule.inherited_mounts import kept_for
-from swarm_manager.core.schedule.volumes import records_of, slots_with_data
 from swarm_manager.core.state.objects import is_live
 
 # Replicated services

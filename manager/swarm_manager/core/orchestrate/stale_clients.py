@@ -15,9 +15,9 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 
+from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.orchestrate.parted_tasks import own_networks
 from swarm_manager.core.orchestrate.task_template import outdated_test
-from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, has_started, mentions_routes, stack_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction

@@ -27,13 +27,14 @@ from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.allocate.gateways import allocate_gateways
 from swarm_manager.core.allocate.shared_ports import sharers
+from swarm_manager.core.data.folders import recorded_nodes
+from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.healing import finish_replacement, heal
 from swarm_manager.core.orchestrate.reap import reap_service, reap_slot
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.task_template import task_template
-from swarm_manager.core.schedule.folders import bound_paths, recorded_nodes
-from swarm_manager.core.schedule.inherited_mounts import kept_for
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View

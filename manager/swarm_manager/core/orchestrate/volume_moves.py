@@ -24,12 +24,15 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
 
+from swarm_manager.core.data.claims import (
+    claims_on,
+)
+from swarm_manager.core.data.copies import adopt
+from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
+from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.copies import adopt
 from swarm_manager.core.schedule.filters import filters_for
-from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.schedule.nodes import NodeInfo
-from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -91,14 +94,14 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
 
 def next_tasks(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[tuple[Service, Task]]:
     """What the next task of each slot that uses the data would be; its service may be stopped now."""
-    slots = {user for volume in volumes for data in volume.data if data.node_id == source.id for user in data.users}
-    for name, _, slot in (user.partition("/") for user in sorted(slots)):
+    copies = (data for volume in volumes for data in volume.data if data.node_id == source.id)
+    for name, slot in sorted({claim for copy in copies for claim in claims_on(copy)}, key=str):
         service = view.named(SERVICE, name)
         if service is None or service.pending_delete:
             continue
         for spec in specs_in_use(service):
             task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=spec.task)
-            task.slot = int(slot) if slot.isdigit() else 0
+            task.slot = slot or 0
             task.endpoint.CopyFrom(service.endpoint)
             key = (task.slot, "" if task.slot else source.id)
             inherit(task, (volume for volume in kept_for(view, service) if slot_of(view, volume) == key))

@@ -21,11 +21,12 @@ from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
+from swarm_manager.core.data.copies import copy_on, forget_given_up, holds_data, is_usable, note_given_up
+from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.releases import specs_in_use
-from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, is_usable, note_given_up
-from swarm_manager.core.schedule.volumes import closed_nodes, local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 

@@ -11,10 +11,10 @@ from swarm_api.types_pb2 import TASK_STATE_REJECTED
 
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.store_request import ready_copy
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.overview.tasks import TaskJudge
-from swarm_manager.core.schedule.copy_backups import services_of
-from swarm_manager.core.schedule.volumes import local_data
 from swarm_manager.core.state.snapshot import View
 
 

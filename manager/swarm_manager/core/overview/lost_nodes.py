@@ -8,10 +8,9 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
+from swarm_manager.core.data.homes import homes
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.routes.memo import Memo
-from swarm_manager.core.schedule.folders import nodes_with_folders
-from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -39,7 +38,7 @@ def _awaited_nodes(view: View, task: Task) -> Iterator[str]:
     former = view.tasks.get(task.replaces)
     if former is not None:
         yield former.node_id
-    for _, node_ids in chain(nodes_with_folders(view, task), nodes_with_data(view, task)):
+    for _, node_ids in homes(view, task):
         if all(map(view.node_is_gone, node_ids)):
             yield from node_ids
 

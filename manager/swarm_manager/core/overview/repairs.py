@@ -15,12 +15,13 @@ from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.verdict import ADD_TARGET, CHECK_FAILED, DOUBTFUL, RESTORE_FAILED
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.orchestrate.spec_changes import last_usable_spec
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.overview.outages import OF_CRASHES
 from swarm_manager.core.overview.problems import Finding
-from swarm_manager.core.schedule.copies import place_of
-from swarm_manager.core.schedule.copy_backups import has_backup, services_of
+from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.schedule.ways_out import nodes_to_activate
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View

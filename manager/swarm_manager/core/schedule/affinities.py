@@ -15,7 +15,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 
 from swarm_manager.core.access.container_names import is_temporary, project_of
-from swarm_manager.core.schedule.folders import owner_of
+from swarm_manager.core.data.folders import owner_of
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

@@ -6,7 +6,9 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.objects_pb2 import Volume
 from swarm_api.states import is_folder
 
-from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.data.claims import (
+    services_of,
+)
 from swarm_manager.core.state.snapshot import View
 
 
@@ -19,11 +21,6 @@ def last_good(view: View, series: BackupSeries) -> BackupRecord | None:
     """Return the latest backup that is not doubtful, and is on a target of the cluster."""
     stored = (record for record in reversed(series.records) if record.target_id in view.backup_targets)
     return next((record for record in stored if not record.doubts), None)
-
-
-def services_of(copy: Copy) -> list[str]:
-    """Name the services that have or had the copy."""
-    return sorted({user.partition("/")[0] for user in copy.users})
 
 
 def series_of_copies(volume: Volume, candidates: Iterable[BackupSeries]) -> dict[str, BackupSeries]:

@@ -21,12 +21,12 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import Platform
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
+from swarm_manager.core.data.homes import homes
+from swarm_manager.core.data.volumes import nodes_blocked_for, nodes_closed_to
 from swarm_manager.core.releases import held_spec
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
-from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
-from swarm_manager.core.schedule.volumes import nodes_blocked_for, nodes_closed_to, nodes_with_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
 from swarm_manager.core.state.snapshot import View
 
@@ -73,8 +73,7 @@ def filters_for(
             text = affinity.rule.text
             filters.append(Filter(affinity.is_met, f"fails the affinity {text}", f"fail the affinity {text}"))
     filters += [_without_service(name, node_ids) for name, node_ids in services_avoiding(view, task)]
-    filters += [_with_data(path, node_ids) for path, node_ids in nodes_with_folders(view, task)]
-    filters += [_with_data(name, node_ids) for name, node_ids in nodes_with_data(view, task)]
+    filters += [_with_data(name, node_ids) for name, node_ids in homes(view, task)]
     filters += [_without_busy(view, name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
     filters += [_without_blocked(name, node_ids) for name, node_ids in nodes_blocked_for(view, task)]
     filters += [_free_port(view, key) for key in host_port_keys(task)]

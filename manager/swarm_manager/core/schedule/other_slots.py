@@ -10,9 +10,15 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.written_data import is_local
 
+from swarm_manager.core.data.claims import (
+    claim_of,
+    claims_on,
+    has_claim,
+)
+from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.data.volumes import needed_copies, records_of
 from swarm_manager.core.schedule.filters import Filter, admits
 from swarm_manager.core.schedule.nodes import NodeInfo
-from swarm_manager.core.schedule.volumes import local_volumes, needed_copies, records_of, user_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -21,18 +27,18 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
 
     If no other node passes the task's `filters`, a new slot may share one. A slot that has lost its own waits.
     """
-    user, sibling = user_of(task), f"{task.service_annotations.name}/"
+    own = claim_of(task)
     taken: set[str] = set()
     forbidden: set[str] = set()
     for mount in task.spec.container.mounts:
         if not is_local(mount) or mount.read_only or ".Task.Slot" in mount.source:
             continue
         for volume in records_of(view, mount):
-            former_sharers = {other for lost in volume.displaced if user in lost.users for other in lost.users}
+            former_sharers = {other for lost in volume.displaced if has_claim(lost, own) for other in claims_on(lost)}
             starts_again = bool(former_sharers) and not needed_copies(view, task, mount)
             for copy in volume.data:
-                siblings = {other for other in copy.users if other.startswith(sibling)}
-                if siblings and user not in siblings:
+                siblings = {other for other in claims_on(copy) if other.service == own.service}
+                if siblings and own not in siblings:
                     taken.add(copy.node_id)
                     if starts_again and siblings.isdisjoint(former_sharers):
                         forbidden.add(copy.node_id)

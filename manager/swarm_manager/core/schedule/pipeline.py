@@ -22,17 +22,18 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
+from swarm_manager.core.data.folders import folders_to_make, tied_folders
+from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
+from swarm_manager.core.data.mounts import has_local_volumes
+from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
-from swarm_manager.core.schedule.folders import folders_to_make, tied_folders
-from swarm_manager.core.schedule.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.other_slots import avoid_given_up_copies, avoid_other_slots
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
-from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED

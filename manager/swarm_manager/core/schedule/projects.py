@@ -17,7 +17,8 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.container_names import PROJECT_LABEL, project_of
-from swarm_manager.core.schedule.folders import bound_paths, recorded_nodes
+from swarm_manager.core.data.folders import recorded_nodes
+from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View

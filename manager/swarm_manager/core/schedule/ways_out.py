@@ -1,7 +1,6 @@
 """Words the commands that help a task whose data are on a node that cannot run it."""
 
 from collections.abc import Iterable
-from itertools import chain
 from shlex import quote
 
 from swarm_api.kinds import VOLUME, name_of
@@ -9,13 +8,14 @@ from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.states import has_left, has_options, is_folder, is_moving
 
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.data.folders import nodes_with_folders
+from swarm_manager.core.data.homes import homes
+from swarm_manager.core.data.inherited_mounts import slot_of
+from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
-from swarm_manager.core.schedule.folders import nodes_with_folders
-from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.schedule.projects import partner_node
-from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.snapshot import View
 
@@ -34,7 +34,7 @@ def nodes_with_other_data(view: View, volume: Volume, tasks: Iterable[Task]) -> 
     """Return the nodes that are up and hold these tasks by another volume or a folder."""
     found: set[str] = set()
     for task in (task for task in tasks if task.slot):
-        others = (node_ids for name, node_ids in _places(view, task) if name != name_of(volume))
+        others = (node_ids for name, node_ids in homes(view, task) if name != name_of(volume))
         up = [{node_id for node_id in node_ids if not view.node_is_gone(node_id)} for node_ids in others]
         anywhere = set().union(*up)
         found |= anywhere.intersection(*filter(None, up)) or anywhere
@@ -102,7 +102,7 @@ def as_sentence(clause: str) -> str:
 
 def way_out(view: View, task: Task) -> str:
     """Say what to do for a task that finds no node; empty unless the nodes with its data are the obstacle."""
-    places = _places(view, task)
+    places = homes(view, task)
     if move := _uniting_move(view, task, places):
         return f"Its data are on different nodes; run '{move}'."
     for name, node_ids in places:
@@ -118,14 +118,10 @@ def way_out(view: View, task: Task) -> str:
 
 def nodes_to_activate(view: View, task: Task) -> list[str]:
     """Name the nodes that take no tasks on purpose, although they meet the task's constraints and have its data."""
-    node_ids = set(view.nodes).intersection(*(node_ids for _, node_ids in _places(view, task)))
+    node_ids = set(view.nodes).intersection(*(node_ids for _, node_ids in homes(view, task)))
     up = (node_id for node_id in node_ids if not view.node_is_gone(node_id))
     resting = (node_id for node_id in up if view.facts[node_id].refusal in (DRAINED, PAUSED, IN_MAINTENANCE))
     return sorted(view.name_of_node(node_id) for node_id in resting if _meets_constraints(view, task, node_id))
-
-
-def _places(view: View, task: Task) -> _Places:
-    return list(chain(nodes_with_folders(view, task), nodes_with_data(view, task)))
 
 
 def _uniting_move(view: View, task: Task, places: _Places) -> str:

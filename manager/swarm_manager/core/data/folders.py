@@ -4,54 +4,60 @@ A deploy decides on which nodes a service has a folder (`core/mounts/folder_plac
 whose name is the path.  The record binds only the services that it names: for another one, the same path may mean
 another node's folder.  Without a record a task may go anywhere, and a node that lacks the path rejects it.
 A container gets its record when it is created (`core/mounts/container_folders.py`).
-A folder with backups holds its service in any case (`folder_ties.py`).
+A folder with backups holds its service in any case: each slot is *tied* to its copy by a claim of its own.
 """
 
-import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.constraints import parse_constraints
-from swarm_api.spec.host_paths import canonical, data_folder
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import sharing
+from swarm_api.spec.written_data import NO_IDENTITY, written_data
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.types_pb2 import PATH_KIND_SHARED, Mount
+from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNKNOWN, Mount
 
-from swarm_manager.core.schedule.copies import Copy, copies_of, is_of_machine
-from swarm_manager.core.schedule.folder_ties import is_tied, tied_copies, tied_slots
+from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, slots_of
+from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine
+from swarm_manager.core.data.mounts import machine_paths
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
-#: Programs and the engine's files, which people bind without `ro` although they only read them.
-_OF_THE_SYSTEM = re.compile(
-    r"(/usr|/usr/local)?/(s?bin|lib|lib64|libexec)(/.*)?|/(boot|usr|etc/os-release|var/lib/docker(/containers|/volumes)?)"
-)
-_SOCKET_OR_DEVICE = re.compile(r"(?!/run/docker\.sock$)(/(run|dev)/.+|.+\.sock)")
+
+def is_tied(copy: Copy) -> bool:
+    """Say whether any slot is tied to this copy of a folder."""
+    return any(claim.slot is not None for claim in claims_on(copy))
 
 
-def machine_paths(spec: TaskSpec) -> list[str]:
-    """Return a container's sockets and devices. They hold no data, but may exist on some nodes only."""
-    if not spec.HasField("standalone"):
-        return []
-    paths = (canonical(mount.source) for mount in spec.container.mounts if mount.type == Mount.TYPE_BIND)
-    return list(filter(_SOCKET_OR_DEVICE.fullmatch, paths))
+def holds_slots(copy: Copy) -> bool:
+    """Say whether tied slots must stay with the copy. A file, or a folder that all nodes reach, holds none."""
+    if copy.path_kind == PATH_KIND_UNKNOWN:
+        return copy.id != NO_IDENTITY  # which is all that a node before 0.4 says of a folder on NFS
+    return copy.path_kind == PATH_KIND_LOCAL
 
 
-def bound_paths(spec: TaskSpec) -> dict[str, bool]:
-    """Return the paths that the task binds and that may differ among nodes, each with whether it keeps data there."""
-    found = dict.fromkeys(machine_paths(spec), False)
-    for mount in spec.container.mounts:
-        path = data_folder(mount)
-        if path and "{{" not in path:
-            writes = not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
-            found[path] = found.get(path, False) or writes
-    return found
+def tied_copies(view: View, path: str, service: str) -> list[Copy]:
+    """Return the copies of the folder that hold a slot of the service."""
+    copies = copies_of(view, view.named(VOLUME, path))
+    return [copy for copy in copies if holds_slots(copy) and slots_of(copy, service)]
 
 
-def folder_user(service: str) -> str:
-    """Name a service as the record of a folder does: all its slots share the folder."""
-    return f"{service}/*"
+def untie(folder: Volume, copy: Copy, service: str, slots: Collection[int] | None = None) -> None:
+    """Free these slots of the service, or all."""
+    freed = {Claim(service, slot) for slot in (slots_of(copy, service) if slots is None else slots)}
+    drop_claims(folder, copy, freed.__contains__)
+
+
+def is_used_elsewhere(view: View, folder: Volume, node_id: str) -> bool:
+    """Say whether tasks on other nodes have the same files, so that stopping this node's leaves them in use."""
+    shared = {copy.node_id for copy in folder.data if copy.path_kind == PATH_KIND_SHARED}
+    if node_id not in shared:
+        return False
+    others = (other for other in shared - {node_id} if not view.node_is_gone(other))
+    tasks = (task for other in others for task in view.tasks_on_node(other).values() if is_live(task))
+    return any(name_of(folder) in written_data(task.spec) for task in tasks)
 
 
 def recorded_nodes(view: View, path: str, service: str | None = None) -> frozenset[str]:
@@ -59,7 +65,7 @@ def recorded_nodes(view: View, path: str, service: str | None = None) -> frozens
     volume = view.named(VOLUME, path)
     if volume is None:
         return frozenset()
-    used = (data for data in volume.data if service is None or folder_user(service) in data.users)
+    used = (data for data in volume.data if service is None or has_claim(data, Claim(service)))
     return frozenset(data.node_id for data in used if data.node_id in view.nodes)
 
 
@@ -96,7 +102,7 @@ def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterato
 
 
 def _copies_of_slot(view: View, path: str, service: str, slot: int) -> list[Copy]:
-    return [copy for copy in tied_copies(view, path, service) if slot in tied_slots(copy, service)]
+    return [copy for copy in tied_copies(view, path, service) if has_claim(copy, Claim(service, slot))]
 
 
 def folders_to_make(view: View, task: Task) -> list[str]:
@@ -126,7 +132,7 @@ def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
     folder = view.named(VOLUME, data_folder(mount))
     if folder is None or not (folder.of_containers or _makes_source(mount)):
         return []
-    copies = [copy for copy in copies_of(view, folder) if folder_user(service) in copy.users]
+    copies = [copy for copy in copies_of(view, folder) if has_claim(copy, Claim(service))]
     # A container's folder may be recorded before its node says that it lies on a file server.
     is_shared = len(copies) == 1 and copies[0].path_kind == PATH_KIND_SHARED and not copies[0].only_found
     return [] if is_shared and folder.of_containers and not mount.bind_create_on_only_node else copies

@@ -22,14 +22,22 @@ from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container
-from swarm_api.spec.validation_container import VOLUME_NAME
-from swarm_api.spec.written_data import is_local, written_data
-from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.spec.templates import TemplateError, as_pattern, expand
+from swarm_api.spec.written_data import is_local
 from swarm_api.states import is_moving, is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
 
-from swarm_manager.core.schedule.copies import (
+from swarm_manager.core.data.claims import (
+    MAX_USERS,
+    Claim,
+    add_claim,
+    claim_of,
+    count_claims,
+    has_claim,
+    maker_of,
+    slots_of,
+)
+from swarm_manager.core.data.copies import (
     BLOCKED,
     Copy,
     checks_data,
@@ -40,24 +48,13 @@ from swarm_manager.core.schedule.copies import (
     is_of_machine,
     is_usable,
 )
-from swarm_manager.core.schedule.folders import folder_copies, held_folders, tied_folders
-from swarm_manager.core.schedule.inherited_mounts import origin_of_unrecorded
-from swarm_manager.core.schedule.template_values import values_on
+from swarm_manager.core.data.folders import folder_copies, held_folders, tied_folders
+from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
+from swarm_manager.core.data.mounts import local_data, local_mounts, local_volumes
+from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-
-MAX_USERS = 10_000  # slots that a volume remembers, beyond one for each node: it must fit into an entry of the log
-
-
-def has_local_volumes(spec: TaskSpec) -> bool:
-    """Whether the task has volumes whose data are on its node alone."""
-    return any(map(is_local, spec.container.mounts))
-
-
-def has_local_data(spec: TaskSpec) -> bool:
-    """Say whether the task has local volumes, or writes a folder of its node."""
-    return has_local_volumes(spec) or bool(written_data(spec))
 
 
 def node_with_folders(view: View, task: Task) -> str:
@@ -66,29 +63,6 @@ def node_with_folders(view: View, task: Task) -> str:
     if previous is None or previous.status.state == TASK_STATE_REJECTED:
         return ""
     return previous.node_id if any(mount.type == Mount.TYPE_BIND for mount in task.spec.container.mounts) else ""
-
-
-def local_volumes(task: Task, node: Node) -> list[str]:
-    """The names of these volumes on a node."""
-    return [mount.source for mount in _local_mounts(task, node)]
-
-
-def local_data(task: Task, node: Node) -> list[str]:
-    """Return the names of the task's local volumes on a node, and the paths of its data folders."""
-    return [*local_volumes(task, node), *filter(None, map(data_folder, task.spec.container.mounts))]
-
-
-def _local_mounts(task: Task, node: Node) -> list[Mount]:
-    """The mounts of these volumes, with templates such as `data-{{.Task.Slot}}` expanded as the node does.
-
-    Those that the node is going to refuse are left out.
-    """
-    written = ContainerSpec(mounts=filter(is_local, task.spec.container.mounts))
-    try:
-        mounts = expand_container(written, values_on(task, node)).mounts if written.mounts else ()
-    except TemplateError:
-        return []
-    return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
 
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
@@ -117,8 +91,8 @@ def _nodes_with_unrecorded(view: View, name: str) -> frozenset[str]:
 
 def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies of which the task must get one, with their volumes' names; none if it may begin a new one."""
-    found, user = _named_copies(view, task, mount), user_of(task)
-    own = [(name, copy) for name, copy in found if user in copy.users]
+    found = _named_copies(view, task, mount)
+    own = [(name, copy) for name, copy in found if has_claim(copy, claim_of(task))]
     own = own or [(name, copy) for name, copy in found if _is_left_to(view, name, copy, task)]
     if not task.slot:  # the slot of a global service is its machine
         own = [(name, copy) for name, copy in own if is_of_machine(view, copy, task.node_id)]
@@ -130,8 +104,7 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies of a volume that only other services have made."""
     found = _named_copies(view, task, mount)
-    makers = (first for _, copy in found for first in copy.users[:1])
-    makes_its_own = any(maker.startswith(f"{task.service_annotations.name}/") for maker in makers)
+    makes_its_own = any(maker_of(copy) == task.service_annotations.name for _, copy in found)
     makes_its_own = makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found))
     return [] if makes_its_own or all(_is_abandoned(view, name, copy) for name, copy in found) else found
 
@@ -153,7 +126,7 @@ def _named_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
             others = (other.source for other in task.spec.container.mounts if other.source != mount.source)
             taken = {name for source in others for name in _possible_names(view, task, source)}
             copies = ((name, copy) for name in former if name not in taken for copy in _data_of(view, name))
-            found += [(name, copy) for name, copy in copies if user_of(task) in copy.users]
+            found += [(name, copy) for name, copy in copies if has_claim(copy, claim_of(task))]
     if mount.volume_driver_opts.get("type") == "tmpfs":  # nothing is lost with its node
         return [(name, copy) for name, copy in found if copy.node_id in view.nodes]
     return found
@@ -169,23 +142,21 @@ def _is_abandoned(view: View, name: str, copy: Copy) -> bool:
 
 def _former_maker(view: View, name: str, copy: Copy) -> str:
     """Name the service that made the copy, if it is removed or no longer mounts the volume."""
-    maker = copy.users[0].partition("/")[0] if copy.users else ""
+    maker = maker_of(copy)
     service = view.named(SERVICE, maker)
     return maker if service is None or service.retiring.pruned or not mounted_by([service.spec])(name) else ""
 
 
 def _is_left_to(view: View, name: str, copy: Copy, task: Task) -> bool:
     """Say whether a former service had these data in the slot that the task has now."""
-    return f"{_former_maker(view, name, copy)}/{task.slot or '*'}" in copy.users
+    return has_claim(copy, Claim(_former_maker(view, name, copy), task.slot or None))
 
 
 def slots_with_data(view: View, service: str, volume: Volume) -> set[int]:
     """Return the slots of a service that have a copy of the volume, or that one is left to."""
     slots = set()
     for copy in volume.data:
-        owners = (service, _former_maker(view, name_of(volume), copy))
-        users = (user.partition("/") for user in copy.users)
-        slots |= {int(slot) for owner, _, slot in users if owner in owners and slot.isdigit()}
+        slots |= slots_of(copy, service) | slots_of(copy, _former_maker(view, name_of(volume), copy))
     return slots
 
 
@@ -198,8 +169,8 @@ def _grows_as_heir(view: View, task: Task, found: list[tuple[str, Copy]]) -> boo
         return False
     if not task.slot:
         return any(_is_left_to(view, name, copy, task) for name, copy in found)
-    service, prefix = view.services.get(task.service_id), f"{task.service_annotations.name}/"
-    most_slots = max((sum(user.startswith(prefix) for user in copy.users) for _, copy in found), default=0)
+    service = view.services.get(task.service_id)
+    most_slots = max((len(slots_of(copy, task.service_annotations.name)) for _, copy in found), default=0)
     return most_slots == 1 and service is not None and bool(service.history)
 
 
@@ -307,14 +278,13 @@ def _possible_names(view: View, task: Task, source: str) -> set[str]:
 def record_volumes(txn: PlanningTransaction, tasks: Iterable[Task]) -> None:
     """Note that the nodes of these tasks have data of their volumes from now on."""
     for task in tasks:
-        for mount in _local_mounts(task, txn.nodes[task.node_id]):
+        for mount in local_mounts(task, txn.nodes[task.node_id]):
             volume_id = txn.id_of_name(OBJECT_KIND_VOLUME, mount.source)
             known = Volume() if volume_id is None else txn.volumes[volume_id]
             here = next((one for one in known.data if one.node_id == task.node_id), None)
-            is_full = sum(len(one.users) for one in known.data) >= MAX_USERS
-            if here is not None and (is_full or user_of(task) in here.users):
+            if here is not None and (count_claims(known) >= MAX_USERS or has_claim(here, claim_of(task))):
                 continue
-            txn.put(OBJECT_KIND_VOLUME, _with_user(txn, known, mount, task))
+            txn.put(OBJECT_KIND_VOLUME, _with_claim(txn, known, mount, task))
 
 
 def expected_data(view: View, task: Task) -> list[ExpectedData]:
@@ -322,19 +292,14 @@ def expected_data(view: View, task: Task) -> list[ExpectedData]:
     if not checks_data(view):
         return []
     # A volume with options only names data that lie elsewhere, and the engine fails without them.
-    names = (mount.source for mount in _local_mounts(task, view.nodes[task.node_id]) if not mount.volume_driver_opts)
+    names = (mount.source for mount in local_mounts(task, view.nodes[task.node_id]) if not mount.volume_driver_opts)
     copies = {name: copy_on(view.named(VOLUME, name), task.node_id) for name in names}
     for mount in task.spec.container.mounts:
         copies |= {path: copy for path, copy in folder_copies(view, task, mount) if copy.node_id == task.node_id}
     return [expectation(name, copy) for name, copy in copies.items() if copy is not None]
 
 
-def user_of(task: Task) -> str:
-    """The task's slot, as a volume knows it: `shop_db/1`; of a global service `logs/*`."""
-    return f"{task.service_annotations.name}/{task.slot or '*'}"
-
-
-def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task) -> Volume:
+def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task) -> Volume:
     volume = copy_of(known)
     if not volume.id:
         volume.id = next(txn.fresh_ids)
@@ -345,7 +310,7 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
             volume.anonymous.CopyFrom(origin)  # so that it stays in its container's namespace
     is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
-    replaced = [copy for copy in volume.data if len(volume.data) == 1 or user_of(task) in copy.users]
+    replaced = [copy for copy in volume.data if len(volume.data) == 1 or has_claim(copy, claim_of(task))]
     for copy in replaced:
         if task.slot and copy.node_id != task.node_id and _is_abandoned(txn, mount.source, copy):
             volume.data.remove(copy)
@@ -356,7 +321,7 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
     if (service := txn.services.get(task.service_id)) and 0 < service.spec.replicated.replicas < task.slot:
         volume.has_slot_gaps = True
     maker = _former_maker(txn, mount.source, data)
-    data.users.append(user_of(task))
+    add_claim(data, claim_of(task))
     if maker and task.slot and not any(_is_left_to(txn, mount.source, copy, task) for copy in volume.data):
-        data.users.append(f"{maker}/{task.slot}")  # so that the slot finds the copy after the next rename, too
+        add_claim(data, Claim(maker, task.slot))  # so that the slot finds the copy after the next rename, too
     return volume

@@ -1,0 +1,74 @@
+"""What a mount is to the cluster: a local volume, a folder with data, or a part of the machine.
+
+`swarm_api.spec` has the tests for a single mount that nodes and clients need too: `is_local` and `data_folder`.
+"""
+
+import re
+
+from swarm_api.objects_pb2 import Node, Task
+from swarm_api.spec.host_paths import canonical, data_folder
+from swarm_api.spec.templates import TemplateError, expand_container
+from swarm_api.spec.validation_container import VOLUME_NAME
+from swarm_api.spec.written_data import is_local, written_data
+from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.data.template_values import values_on
+
+#: Programs and the engine's files, which people bind without `ro` although they only read them.
+_OF_THE_SYSTEM = re.compile(
+    r"(/usr|/usr/local)?/(s?bin|lib|lib64|libexec)(/.*)?|/(boot|usr|etc/os-release|var/lib/docker(/containers|/volumes)?)"
+)
+_SOCKET_OR_DEVICE = re.compile(r"(?!/run/docker\.sock$)(/(run|dev)/.+|.+\.sock)")
+
+
+def machine_paths(spec: TaskSpec) -> list[str]:
+    """Return a container's sockets and devices. They hold no data, but may exist on some nodes only."""
+    if not spec.HasField("standalone"):
+        return []
+    paths = (canonical(mount.source) for mount in spec.container.mounts if mount.type == Mount.TYPE_BIND)
+    return list(filter(_SOCKET_OR_DEVICE.fullmatch, paths))
+
+
+def bound_paths(spec: TaskSpec) -> dict[str, bool]:
+    """Return the paths that the task binds and that may differ among nodes, each with whether it keeps data there."""
+    found = dict.fromkeys(machine_paths(spec), False)
+    for mount in spec.container.mounts:
+        path = data_folder(mount)
+        if path and "{{" not in path:
+            writes = not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
+            found[path] = found.get(path, False) or writes
+    return found
+
+
+def has_local_volumes(spec: TaskSpec) -> bool:
+    """Whether the task has volumes whose data are on its node alone."""
+    return any(map(is_local, spec.container.mounts))
+
+
+def has_local_data(spec: TaskSpec) -> bool:
+    """Say whether the task has local volumes, or writes a folder of its node."""
+    return has_local_volumes(spec) or bool(written_data(spec))
+
+
+def local_volumes(task: Task, node: Node) -> list[str]:
+    """The names of these volumes on a node."""
+    return [mount.source for mount in local_mounts(task, node)]
+
+
+def local_data(task: Task, node: Node) -> list[str]:
+    """Return the names of the task's local volumes on a node, and the paths of its data folders."""
+    return [*local_volumes(task, node), *filter(None, map(data_folder, task.spec.container.mounts))]
+
+
+def local_mounts(task: Task, node: Node) -> list[Mount]:
+    """The mounts of these volumes, with templates such as `data-{{.Task.Slot}}` expanded as the node does.
+
+    Those that the node is going to refuse are left out.
+    """
+    written = ContainerSpec(mounts=filter(is_local, task.spec.container.mounts))
+    try:
+        mounts = expand_container(written, values_on(task, node)).mounts if written.mounts else ()
+    except TemplateError:
+        return []
+    return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
