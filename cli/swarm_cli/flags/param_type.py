@@ -11,12 +11,20 @@ import click
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_duration, parse_duration_ns, parse_nano_cpus, parse_size
-from swarm_api.text.enums import choices
+from swarm_api.text.enums import as_listed, choices
+
+
+class Words(click.Choice[str]):
+    """A choice that takes the same spellings as a compose file."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        """Return the word as it is listed."""
+        return super().convert(as_listed(str(value), self.choices), param, ctx)
 
 
 def enum_choice(enum: Any) -> "click.Choice[str]":
     """The words for an enum's values, such as `on-failure`."""
-    return click.Choice(choices(enum))
+    return Words(choices(enum))
 
 
 class Number(click.IntRange):

@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_cli.flags.container import single_options
-from swarm_cli.flags.param_type import CPUS, DURATION, PAIR, SIZE, Number, ParamType, enum_choice
+from swarm_cli.flags.param_type import CPUS, DURATION, PAIR, SIZE, Number, ParamType, Words, enum_choice
 from swarm_cli.flags.schedule import schedule_options
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
@@ -72,7 +72,7 @@ def shared_options(command: _Command) -> _Command:
         ),
         option(
             "--strategy",
-            type=click.Choice([*STRATEGIES, "default"]),
+            type=Words([*STRATEGIES, "default"]),
             help="Placement strategy: spread (least loaded node), binpack (fullest node with room) or random.",
         ),
         option(

@@ -1,23 +1,28 @@
-"""Warnings about our `x-` keys where they do not do what their author expects.
+"""Finds our `x-` keys where they do not do what their author expects.
 
-The compose format ignores every key that begins with `x-`, so nothing else would notice such a slip.
+The compose format ignores every key that begins with `x-`, so nothing else would notice such a slip. One that would
+leave a site unguarded or data without their backup is refused; the others get a warning.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, partial
-from itertools import islice
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
-from swarm_api.compose._own_keys import HOMES, correction, is_home, meant_key
+from swarm_api.compose._own_keys import ROUTE, Meant, correction, homes, is_home, meant_key, place_of
+from swarm_api.compose.convert_backups import BACKUP_KEY, asks_for_backup
+from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
 from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.reader import Octal, Position
+from swarm_api.compose.schema import NO_SIMILAR_KEY, UNKNOWN_KEY
 from swarm_api.compose.section import Warnings, scalar_text
-from swarm_api.compose.validate import named_volumes
+from swarm_api.compose.validate import Problem
+from swarm_api.routing._guards import GUARDS
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.routes import HEADER_KEYS
 
 #: Mappings whose keys the author chooses.
@@ -27,45 +32,106 @@ _OF_NAMES = frozenset(
         *("extra_hosts", "models", "networks", "options", "secrets", "services", "ssh", "volumes", *HEADER_KEYS),
     }
 )
+#: Mappings that are handed on, where a key like ours may be meant for their reader.
+_OF_OTHER_PROGRAMS = frozenset({"labels", "driver_opts"})
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
 _SWITCH_WORDS = frozenset({"true", "false", "yes", "no", "on", "off", "none"})
 _SMALL_BODY_BYTES = 1024
-_MAX_KEYS = 2000  # managers convert files too, and comparing spellings must not hold them up
 
 
-def warn_of_own_keys(project: Project, warnings: Warnings) -> None:
-    """Warn of each key of ours that is misspelled, misplaced or empty, or whose value may be meant otherwise."""
+class _Extension(NamedTuple):
+    """A key that begins with `x-`."""
+
+    key: str
+    holder: Position  #: of its mapping
+    mapping: Mapping[str, Any]
+
+
+def with_own_key(problem: Problem) -> Problem:
+    """Return the problem of an unknown key with the key of ours that was meant, and any other problem as it is."""
+    subject, is_unknown, hint = problem.sentence.rpartition(UNKNOWN_KEY)
+    if not (is_unknown and problem.position):
+        return problem
+    holder, key = problem.position[:-1], str(problem.position[-1])
+    meant = meant_key(key, holder, homes())
+    if meant and (is_home(meant.key, holder) or hint == NO_SIMILAR_KEY):
+        return problem._replace(sentence=subject + UNKNOWN_KEY + correction(key, meant, holder))
+    return problem
+
+
+def check_own_keys(project: Project, specs: Mapping[str, ServiceSpec], warnings: Warnings) -> None:
+    """Report each key of ours that is misspelled, misplaced or empty, or whose value may be meant otherwise.
+
+    `specs` are the converted services, by their names in the file.
+    """
     services = {name: service for name, service in project.services.items() if STEP_OF not in service}
-    warn_of_slips(project.data | {"services": services}, (), warnings, project.source)
-    with suppress(ValueError):  # a wrong mount, of a service whose profile is not active
-        mounted = {volume for service in project.defined.values() for volume in named_volumes(service)}
-        for name, volume in project.section("volumes").items():
-            if volume.get("x-backup") and name not in mounted:
-                warnings.add(("volumes", name, "x-backup"), "makes no backup, because no service mounts the volume.")
-            if volume.get("x-recreate-after") and name not in mounted:
-                warnings.add(("volumes", name, "x-recreate-after"), "has no effect: no service mounts the volume.")
+    keys_with_anchors = cache(partial(_keys_with_anchors, project.source))
+    for found in _extensions(project.data | {"services": services}, ()):
+        if is_home(found.key, found.holder):
+            _warn_of_doubts(found, warnings)
+        elif meant := meant_key(found.key, found.holder, found.mapping):
+            _report_slip(found, meant, specs, keys_with_anchors, warnings)
+    for name, volume in project.section("volumes").items():
+        if volume.get("x-backup") and name not in project.volume_users:
+            warnings.add(("volumes", name, "x-backup"), "makes no backup, because no service mounts the volume.")
+        if volume.get("x-recreate-after") and name not in project.volume_users:
+            warnings.add(("volumes", name, "x-recreate-after"), "has no effect: no service mounts the volume.")
 
 
-def warn_of_slips(data: Mapping[str, Any], start: Position, warnings: Warnings, source: str = "") -> None:
-    """Warn of the slips in one part of a file. `source` is the file's text, which shows its anchors."""
-    keys_with_anchors = cache(partial(_keys_with_anchors, source))
-    for holder, key, value in islice(_extensions(data, start), _MAX_KEYS):
-        if is_home(key, holder):
-            for position, part in _parts(value, (*holder, key)):
-                path = [name for name in position[len(holder) :] if isinstance(name, str)]
-                if doubt := _doubt(path, part):
-                    warnings.add(position, doubt)
-            continue
-        meant = meant_key(key, holder)
-        if meant is None:
-            continue
-        may_be_for_anchors = not holder or (key not in HOMES and not is_home(meant, holder))
-        if not (may_be_for_anchors and key in keys_with_anchors()):
-            warnings.add((*holder, key), f"has no effect{correction(key, meant, holder)}")
+def _warn_of_doubts(found: _Extension, warnings: Warnings) -> None:
+    for position, part in _parts(found.mapping[found.key], (*found.holder, found.key)):
+        path = [name for name in position[len(found.holder) :] if isinstance(name, str)]
+        if doubt := _doubt(path, part):
+            warnings.add(position, doubt)
 
 
-def _extensions(value: Any, position: Position, *, has_names: bool = False) -> Iterator[tuple[Position, str, Any]]:
-    """Yield each `x-` key with the position of its mapping and its value, but none from within another tool's key."""
+def _report_slip(
+    slip: _Extension,
+    meant: Meant,
+    specs: Mapping[str, ServiceSpec],
+    keys_with_anchors: Callable[[], set[str]],
+    warnings: Warnings,
+) -> None:
+    """Refuse a slip that costs a guard or a backup, and warn of another."""
+    key, holder = slip.key, slip.holder
+    may_be_for_anchors = not holder or (key not in homes() and not is_home(meant.key, holder))
+    is_for_anchors = may_be_for_anchors and key in keys_with_anchors()
+    is_surely_ours = not meant.is_guess and _OF_OTHER_PROGRAMS.isdisjoint(holder[2:])
+    spec = specs.get(str(holder[1])) if holder[:1] == ("services",) and holder[1:] else None
+    if is_surely_ours and spec and _lifts_guard(slip, meant.key, spec):
+        loss = f"so the site would lack its {GUARDS[meant.key]}"
+    elif is_for_anchors:
+        return
+    elif is_surely_ours and meant.key == BACKUP_KEY and _drops_backup(slip, spec):
+        loss = "so this backup would not be made"
+    else:
+        warnings.add((*holder, key), f"has no effect{correction(key, meant, holder)}")
+        return
+    place = f"{warnings.document.where((*holder, key))}: {path_text((*holder, key))}"
+    warnings.problems.append(f"{place} has no effect, {loss}{correction(key, meant, holder)}")
+
+
+def _lifts_guard(slip: _Extension, meant: str, spec: ServiceSpec) -> bool:
+    """Tell whether the key asks for a guard that its route lacks. Outside a route, all routes must lack it."""
+    if meant not in GUARDS or not slip.mapping[slip.key]:
+        return False
+    routes = list(spec.routes)
+    if place_of(slip.holder) == ROUTE and isinstance(number := slip.holder[-1], int):
+        routes = [routes[number]]
+    return bool(routes) and not any(field.name == meant for route in routes for field, _ in route.ListFields())
+
+
+def _drops_backup(slip: _Extension, spec: ServiceSpec | None) -> bool:
+    """Tell whether the key asks for a backup of data about which the file says nothing else."""
+    if BACKUP_KEY in slip.holder or not asks_for_backup(slip.mapping[slip.key]):
+        return False
+    if is_home(BACKUP_KEY, slip.holder):
+        return BACKUP_KEY not in slip.mapping
+    return spec is not None and bool(spec.task.container.mounts) and not spec.backups
+
+
+def _extensions(value: Any, position: Position, *, has_names: bool = False) -> Iterator[_Extension]:
+    """Yield each `x-` key, but none from within another tool's key."""
     if isinstance(value, list):
         for number, item in enumerate(value):
             yield from _extensions(item, (*position, number))
@@ -73,7 +139,7 @@ def _extensions(value: Any, position: Position, *, has_names: bool = False) -> I
         for key, inner in value.items():
             is_extension = key.startswith("x-") and not has_names
             if is_extension:
-                yield position, key, inner
+                yield _Extension(key, position, value)
             if not is_extension or is_home(key, position):
                 yield from _extensions(inner, (*position, key), has_names=key in _OF_NAMES and not has_names)
 

@@ -49,6 +49,7 @@ class CarriedFiles:
     parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
     _archives: dict[tuple[Path, ...], list[str]] = field(default_factory=dict)  # the names of their parts
     _archived_bytes: int = 0
+    _config_bytes: int = 0
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it is not small.
@@ -60,8 +61,7 @@ class CarriedFiles:
         shown = [source] if self.files.is_file(source) else _small_folder(source, is_shown, self.files)
         if shown is None:
             return None
-        size_bytes = sum(len(spec.data) for spec in self.configs.values())
-        size_bytes += sum(self.files.size(path) for path in shown if path not in self.configs)
+        size_bytes = self._config_bytes + sum(self.files.size(path) for path in shown if path not in self.configs)
         if size_bytes > MAX_SIZE_BYTES:
             return None
         return [self._reference(path, _place(path, source, target), project) for path in shown]
@@ -112,6 +112,7 @@ class CarriedFiles:
         if path not in self.configs:
             data = self.files.read(path, MAX_SIZE_BYTES) or b"\n"  # 0.1 refuses an empty config
             spec = self.configs[path] = ConfigSpec(data=data)
+            self._config_bytes += len(data)
             spec.annotations.name = self._unique_name(path, project)
             spec.annotations.labels[STACK_LABEL] = self.names.stack
         mode = self.files.mode(path)

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import Message
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
-from swarm_api.compose._key_warnings import warn_of_own_keys
+from swarm_api.compose._key_warnings import check_own_keys, with_own_key
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
@@ -52,7 +52,8 @@ def convert(
     reason = name_error(stack, "stack")
     if reason:
         raise ComposeError(reason)
-    warnings = Warnings(project.document, dict.fromkeys(project.warnings), sentences(project.problems))
+    malformed = sentences(map(with_own_key, project.problems))
+    warnings = Warnings(project.document, dict.fromkeys(project.warnings), malformed)
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
     carried = CarriedFiles(names, may_archive=may_archive, files=project.files)
@@ -67,6 +68,7 @@ def convert(
                 getattr(request, kind).append(spec)
 
     builds: list[Build] = []
+    specs: dict[str, ServiceSpec] = {}
     size_bytes = 0
 
     def service(short: str, section: Section) -> ServiceSpec:
@@ -76,7 +78,7 @@ def convert(
             read = partial(build_of, project, section, names.service(short), image, is_named=is_named)
             if (build := warnings.attempt(read)) is not None:
                 builds.append(build)
-        spec = service_spec(project, carried, short, section)
+        spec = specs[short] = service_spec(project, carried, short, section)
         if not has_one_task(spec):
             drop_addresses(spec, section, "in a service with several tasks: use the service's name")
         if not may_archive:
@@ -111,9 +113,10 @@ def convert(
     mounted = {mount.source for spec in request.services for mount in spec.task.container.mounts}
     request.external_volumes.extend(sorted(external & mounted))
     warnings.attempt(lambda: check_volumes(project, warnings))
+    if not warnings.problems:
+        check_own_keys(project, specs, warnings)
     if warnings.problems:
         raise ComposeError(*dict.fromkeys([*warnings.problems, *unset_near(project, warnings.problems)]))
-    warn_of_own_keys(project, warnings)
     top = Section(project.data, (), warnings)
     for key in ("version", "name", "services", "networks", "volumes", "secrets", "configs"):
         top.take(key)

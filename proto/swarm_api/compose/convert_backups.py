@@ -1,18 +1,18 @@
 """`x-backup` of a volume or a mount as a policy of the service."""
 
-from contextlib import suppress
 from typing import Any
 
-from swarm_api.compose import ComposeError
+from google.protobuf.duration_pb2 import Duration
+
 from swarm_api.compose.load import Project
 from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.section import Section, Warnings, scalar_text
-from swarm_api.compose.volumes import Volume, long_volumes
+from swarm_api.compose.volumes import Volume
 from swarm_api.spec.backups import COMMANDS, runs_commands, set_tests
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.syntax.quantities import parse_bool, parse_duration
 from swarm_api.syntax.retention import parse_retention
-from swarm_api.text.enums import parse_choice
+from swarm_api.text.enums import is_never, parse_choice
 from swarm_api.text.similar_names import closest
 
 BACKUP_KEY = "x-backup"
@@ -39,6 +39,10 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
     if BACKUP_KEY not in holder or STEP_OF in project.defined[short]:
         return
     if _is_for_another_tool(holder.get(BACKUP_KEY)):
+        if meant := _meant_value(holder.get(BACKUP_KEY)):
+            raise holder.error(
+                f"this would make no backup; write '{BACKUP_KEY}: {meant}'", (*holder.position, BACKUP_KEY)
+            )
         warnings.add(
             (*holder.position, BACKUP_KEY),
             "is ignored and makes no backup: for one, write true, postgres, mysql, redis, or a mapping such as "
@@ -56,7 +60,7 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
     runner = section.parse("service", _text) if is_shared else short
     policy = _policy(section)
     if is_shared and (runner or runs_commands(policy)):
-        users = _services_with(project, source)
+        users = project.volume_users.get(source, [])
         if runner not in users and (runner or len(users) > 1):
             raise section.error(f"set 'service' to the one that runs its commands: {', '.join(users[:10])}")
         if short not in ([runner] if runner else users):
@@ -79,16 +83,35 @@ def _is_for_another_tool(value: Any) -> bool:
     return False
 
 
+def _meant_value(value: Any) -> str:
+    """Return the word that a value for another tool nearly is: `postgres` for `postgress` or `{databse: postgres}`."""
+    if isinstance(value, dict):
+        words = [word for key, word in value.items() if len(value) == 1 or closest(key, ["database"])]
+        words += value if len(value) == 1 else ()
+    else:
+        words = value if isinstance(value, list) else [value]
+    known = (*_DATABASES, "true") if isinstance(value, str) else _DATABASES
+    found = (closest(word[:50].lower(), known) for word in words[:10] if isinstance(word, str))
+    return next(filter(None, found), "")
+
+
+def asks_for_backup(value: Any) -> bool:
+    """Tell whether this value of `x-backup` would make a backup."""
+    if value is None or _is_for_another_tool(value):
+        return bool(_meant_value(value))
+    return isinstance(value, dict) or _is_database(value) or _switch(value)
+
+
 def _policy(section: Section) -> BackupPolicy:
     policy = BackupPolicy(
         database=section.parse("database", _database) or BackupPolicy.DATABASE_UNSPECIFIED,
         target=section.parse("target", _text) or "",
         schedule=section.parse("schedule", _text) or "",
-        time_zone=section.parse("timezone", _text) or "",
+        time_zone=section.parse("time_zone" if "time_zone" in section else "timezone", _text) or "",
         replicated=bool(section.parse("replicated", _switch)),
         keep=section.parse("keep", parse_retention),
         timeout=section.parse("timeout", lambda value: parse_duration(_text(value))),
-        restore_after=section.parse("restore_after", lambda value: parse_duration(_text(value))),
+        restore_after=section.parse("restore_after", _duration_or_never),
     )
     set_tests(policy, section.parse("test", _text) or "")
     if chosen := section.parse("consistency", lambda word: parse_choice(BackupPolicy.Consistency, word, "consistency")):
@@ -102,14 +125,8 @@ def _policy(section: Section) -> BackupPolicy:
     return policy
 
 
-def _services_with(project: Project, volume: str) -> list[str]:
-    found, unreported = [], Warnings(project.document)  # a service's own conversion reports its problems
-    for short, service in project.defined.items():
-        with suppress(ComposeError):
-            mounts = long_volumes(Section(service, ("services", short), unreported))
-            if STEP_OF not in service and any(mount.keys.get("source") == volume for mount in mounts):
-                found.append(short)
-    return found
+def _duration_or_never(value: Any) -> Duration | None:
+    return None if is_never(value) else parse_duration(_text(value))
 
 
 def _text(value: Any) -> str:

@@ -1,5 +1,6 @@
 """`deploy`, and the older keys for the same settings: mode, replicas, placement, resources, restart, updates."""
 
+import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -9,7 +10,15 @@ from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.crontab import parse_crontab
 from swarm_api.spec.modes import MODES
 from swarm_api.spec.written_data import describe_data, prevents_start_first
-from swarm_api.specs_pb2 import CronSchedule, DeviceRequest, Placement, ServiceSpec, SpreadPreference, TaskSpec
+from swarm_api.specs_pb2 import (
+    Affinity,
+    CronSchedule,
+    DeviceRequest,
+    Placement,
+    ServiceSpec,
+    SpreadPreference,
+    TaskSpec,
+)
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.syntax.quantities import (
     parse_duration,
@@ -20,10 +29,11 @@ from swarm_api.syntax.quantities import (
     parse_whole,
 )
 from swarm_api.syntax.schedules import fill_schedule
-from swarm_api.text.enums import parse_choice
+from swarm_api.text.enums import label, parse_choice
 from swarm_api.types_pb2 import EndpointSpec, Resources, RestartPolicy, UpdateConfig
 
 _CPU_PERIOD_US = 100_000  # the kernel's default
+_BEFORE_AFFINITY = re.compile(r",(?=\s*[\w./-]+\s*[=!]=)")  # other commas belong to a pattern
 
 
 def apply_deploy(spec: ServiceSpec, service: Section) -> None:
@@ -122,8 +132,7 @@ def _time_zone(value: Any) -> str:
 
 
 def _parse_concurrency(value: Any) -> str:
-    parse_choice(CronSchedule.Concurrency, value, "concurrency policy")
-    return str(value)
+    return label(CronSchedule.Concurrency, parse_choice(CronSchedule.Concurrency, value, "concurrency policy"))
 
 
 def _cron_expression(value: Any) -> str:
@@ -142,11 +151,16 @@ def _placement(placement: Placement, section: Section, service: Section) -> None
     )
     strategy = section.parse("x-strategy", _choice(Placement.Strategy, "strategy"))
     placement.strategy = strategy or Placement.STRATEGY_CLUSTER_DEFAULT
-    placement.affinities.extend(section.parse_each("x-affinities", lambda item: affinity_from_text(str(item))))
+    for affinities in section.parse_each("x-affinities", _affinities):
+        placement.affinities.extend(affinities)
     section.finish()
     platform = service.take("platform")
     if platform:
         placement.platforms.append(parse_platform(str(platform)))
+
+
+def _affinities(value: Any) -> list[Affinity]:
+    return list(map(affinity_from_text, _BEFORE_AFFINITY.split(str(value))))
 
 
 def _resources(spec: ServiceSpec, section: Section, service: Section) -> None:

@@ -141,7 +141,7 @@ def _further_names(project: Project, short: str, section: Section) -> list[str]:
                 (*section.position, "links"),
             )
     section.take("links")
-    return names + [alias for alias, target in owners.items() if target == short]
+    return names + project.link_aliases.get(short, [])
 
 
 def reachable_ports(

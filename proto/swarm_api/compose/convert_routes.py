@@ -4,7 +4,6 @@ import re
 from typing import Any
 
 from swarm_api.compose import ComposeError
-from swarm_api.compose._key_warnings import warn_of_slips
 from swarm_api.compose.names import Names
 from swarm_api.compose.reader import Position
 from swarm_api.compose.route_entries import ROUTES_KEY, EntryError, read_entry
@@ -40,6 +39,9 @@ def add_routes(spec: ServiceSpec, names: Names, section: Section) -> None:
 
 
 def warn_of_misplaced_routes(section: Section) -> None:
-    """Warn of the likely slips in one service. `convert` does that for the whole file."""
-    keys = {key: section.get(key) for key in ("x-route", "deploy") if key in section}
-    warn_of_slips(keys, section.position, section.warnings)
+    """Warn of routes that one service has under a wrong key. `convert` does that for all keys of the file."""
+    if "x-route" in section:
+        section.warnings.add((*section.position, "x-route"), f"has no effect; did you mean {ROUTES_KEY!r}?")
+    if ROUTES_KEY in (section.get("deploy") or {}):
+        position = (*section.position, "deploy", ROUTES_KEY)
+        section.warnings.add(position, "has no effect; put it on a service, next to its 'image'.")

@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -16,7 +17,7 @@ from swarm_api.compose.interpolate import Lookup, Template, VariableUse, interpo
 from swarm_api.compose.jobs import apply_triggers, move_jobs_to_services
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.paths import absolute
-from swarm_api.compose.pre_start import add_steps
+from swarm_api.compose.pre_start import STEP_OF, add_steps
 from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, untagged, without_tags
 from swarm_api.compose.route_entries import route_secrets
 from swarm_api.compose.section import Warnings
@@ -26,6 +27,7 @@ from swarm_api.compose.validate import (
     declare_volumes,
     dependencies,
     file_sources,
+    named_volumes,
     reference_problems,
     remove_malformed,
     remove_wrong,
@@ -91,9 +93,29 @@ class Project:
         return {self.lender(entry) for one in self.defined.values() for entry in one.get("volumes_from") or ()}
 
     @cached_property
+    def volume_users(self) -> dict[str, list[str]]:
+        """The services that mount each named volume, without their `pre_start` steps."""
+        users: dict[str, list[str]] = {}
+        for short, service in self.defined.items():
+            if STEP_OF in service:
+                continue
+            with suppress(ValueError):  # the service's own conversion reports a wrong mount
+                for volume in set(named_volumes(service)):
+                    users.setdefault(volume, []).append(short)
+        return users
+
+    @cached_property
     def link_targets(self) -> dict[str, str]:
         """The service that each alias in `links` names."""
         return {alias: target for one in self.defined.values() for target, alias in aliased_links(one)}
+
+    @cached_property
+    def link_aliases(self) -> dict[str, list[str]]:
+        """The aliases that `links` give each service."""
+        aliases: dict[str, list[str]] = {}
+        for alias, target in self.link_targets.items():
+            aliases.setdefault(target, []).append(alias)
+        return aliases
 
     def lookup_at(self, position: Position) -> Lookup:
         """The variables of a part of the file: an included project has its own."""

@@ -12,13 +12,15 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose._own_keys import correction, is_home, meant_key
 from swarm_api.compose.reader import Position
 from swarm_api.text.similar_names import did_you_mean
 
 _Schema = dict[str, Any]
 #: A part of the data, and the words that follow its path in a sentence.
 _Violations = Iterator[tuple[Position, str]]
+
+UNKNOWN_KEY = "is not a key of the compose format"
+NO_SIMILAR_KEY = "; own keys begin with 'x-'."
 
 _TYPES = {
     dict: "object",
@@ -87,17 +89,13 @@ def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) 
         for inner in applying:
             yield from check(value, inner, (*position, key))
         if not applying and rules.get("additionalProperties") is False:
-            yield (*position, key), f"is not a key of the compose format{_hint(key, known, position)}"
+            yield (*position, key), UNKNOWN_KEY + _hint(key, known)
 
 
-def _hint(key: str, known: _Schema, position: Position) -> str:
+def _hint(key: str, known: _Schema) -> str:
     if not known:
         return "; names are of letters, digits, '.', '_' and '-'."
-    similar = did_you_mean(key, known)
-    meant = meant_key(key, position)
-    if meant and (is_home(meant, position) or not similar):
-        return correction(key, meant, position)
-    return similar or "; own keys begin with 'x-'."
+    return did_you_mean(key, known) or NO_SIMILAR_KEY
 
 
 def _check_list(items: list[Any], rules: _Schema, position: Position) -> _Violations:

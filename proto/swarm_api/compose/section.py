@@ -23,6 +23,7 @@ class Warnings:
     document: Document
     sentences: dict[str, None] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
+    asked: list[Position] | None = None  #: if given, gets each key that a converter looks for
 
     def add(self, position: Position, text: str) -> None:
         """`compose.yaml:7: services.web.build <text>`."""
@@ -74,7 +75,7 @@ class Section:
         self.warnings = warnings
 
     def __contains__(self, key: str) -> bool:
-        return self._rest.get(key) is not None
+        return self.get(key) is not None
 
     def remaining_keys(self) -> list[str]:
         """The keys that are not taken yet, without extensions (`x-`)."""
@@ -82,11 +83,14 @@ class Section:
 
     def get(self, key: str, default: Any = None) -> Any:
         """The value of a key that is still to be taken."""
+        if self.warnings.asked is not None:
+            self.warnings.asked.append((*self.position, key))
         return self._rest.get(key, default)
 
     def take(self, key: str, default: Any = None) -> Any:
         """Remove a key and return its value."""
-        value = self._rest.pop(key, None)
+        value = self.get(key)
+        self._rest.pop(key, None)
         return default if value is None else value
 
     def integer(self, key: str, default: int = 0) -> int:

@@ -27,6 +27,7 @@ class Problem(NamedTuple):
     sentence: str  #: empty: it may only follow from another problem
     service: str = ""
     key: str = ""
+    position: Position = ()  #: of what was removed as malformed
 
 
 def sentences(problems: Iterable[Problem]) -> list[str]:
@@ -97,7 +98,7 @@ def remove_wrong(document: Document, found: Mapping[str, Position]) -> list[Prob
                 data.pop(key, None)
             case _:
                 raise ComposeError(*found)
-    return [Problem(sentence) for sentence in found]
+    return [Problem(sentence, position=position) for sentence, position in found.items()]
 
 
 def _entry(data: Any, kind: str, name: str | int) -> Any:

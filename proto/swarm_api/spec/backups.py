@@ -8,6 +8,7 @@ from swarm_api.spec.crontab import CrontabError, parse_crontab
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import BackupPolicy, BackupRetention, ClusterSpec, Hook, ServiceSpec
+from swarm_api.text.enums import is_never
 from swarm_api.types_pb2 import Mount
 
 COMMANDS = ("dump", "load", "before", "after")
@@ -35,7 +36,7 @@ def without_commands(policy: BackupPolicy) -> BackupPolicy:
 
 def set_tests(policy: BackupPolicy, text: str) -> None:
     """Give the policy a schedule of test restores, or none at all for "never". An empty text leaves the default."""
-    policy.never_tested = text.strip().lower() == "never"
+    policy.never_tested = is_never(text)
     policy.test_schedule = "" if policy.never_tested else text
 
 

@@ -8,15 +8,18 @@ from google.protobuf.duration_pb2 import Duration
 from swarm_api.types_pb2 import Share
 
 _BYTE_UNITS = {"": 1, "b": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40, "p": 2**50}
-_SIZE = re.compile(r"(\d+(?:\.\d+)?|\.\d+)\s*([bkmgtp]?)(?:i?b)?", re.IGNORECASE)
+_SIZE = re.compile(r"(\d+(?:\.\d+)?|\.\d+)\s*([bkmgtp]?)(?:i?b|(?<=[kmgtp])i)?", re.IGNORECASE)
 _UNITS_NS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 _UNITS_NS |= {"d": 86400 * 10**9, "w": 7 * 86400 * 10**9}
-_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h|d|w)")
+_UNIT_WORDS = {"sec": "s", "second": "s", "min": "m", "minute": "m", "hr": "h", "hour": "h", "day": "d", "week": "w"}
+_UNITS_NS |= {word + plural: _UNITS_NS[unit] for word, unit in _UNIT_WORDS.items() for plural in ("", "s")}
+_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?|\.\d+) ?([a-zµ]+) ?")
+_DURATION = re.compile(f"(?:{_DURATION_PART.pattern})+")
 _LIMIT = 2**63
 
 
 def parse_size(text: str | float) -> int:
-    """Bytes in `512m`, `1.5g`, `100MB` or a plain number; units are powers of 1024, as in Docker."""
+    """Bytes in `512m`, `1.5g`, `100MB`, `8Gi` or a plain number; units are powers of 1024, as in Docker."""
     match = _SIZE.fullmatch(str(text).strip())
     if match is None:
         raise ValueError(f"{text!r} is not a size: write a number with b, k, m or g, such as 512m.")
@@ -40,12 +43,12 @@ def parse_nano_cpus(text: str | float) -> int:
 
 
 def parse_duration_ns(text: str | float) -> int:
-    """Nanoseconds in `1m30s`, `500ms`, `0`; a plain number is seconds."""
+    """Nanoseconds in `1m30s`, `500ms`, `30 min`, `0`; a plain number is seconds."""
     written = str(text).strip().lower()
     if re.fullmatch(r"\d+(\.\d+)?", written):
         return _in_range(int(Decimal(written) * 10**9), text)
-    parts = _DURATION_PART.findall(written)
-    if not parts or "".join(f"{number}{unit}" for number, unit in parts) != written:
+    parts = _DURATION_PART.findall(written) if _DURATION.fullmatch(written) else []
+    if not parts or any(unit not in _UNITS_NS for _, unit in parts):
         raise ValueError(f"{text!r} is not a duration: write something like 1m30s, 10s or 500ms.")
     return _in_range(sum(int(Decimal(number) * _UNITS_NS[unit]) for number, unit in parts), text)
 
@@ -88,7 +91,7 @@ def parse_bool(text: str) -> bool:
 def parse_whole(text: str, what: str) -> int:
     """A whole number that is not negative."""
     if not re.fullmatch(r"\d{1,18}", text.strip()):
-        raise ValueError(f"{text!r} is not a valid {what}: write 0, or a positive whole number.")
+        raise ValueError(f"{text!r} is not a valid {what}: write a whole number, such as 2.")
     return int(text)
 
 

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from swarm_api.routing._cors import parse_origin
+from swarm_api.routing._guards import GUARDS
 from swarm_api.routing.hosts import normalize_host
 from swarm_api.routing.text import without_hashes
 from swarm_api.routing.validation import DEFAULT_COOKIE, check_route
@@ -18,7 +19,7 @@ from swarm_api.syntax._route_rewrites import set_rewrite_option, split_rewrite_k
 from swarm_api.syntax.quantities import parse_bool, parse_duration, parse_size
 from swarm_api.text.enums import parse_choice
 from swarm_api.text.plain_data import to_data
-from swarm_api.text.similar_names import did_you_mean
+from swarm_api.text.similar_names import closest, did_you_mean
 
 HEADER_KEYS = ("request_headers", "response_headers")
 _CORS_LISTS = ("cors.origins", "cors.origin_patterns", "cors.methods", "cors.headers", "cors.expose_headers")
@@ -39,6 +40,16 @@ LIST_KEYS = (
     *_AUTH_LISTS,
     *_CORS_LISTS,
 )
+#: The lists whose items may also stand between commas. Conditions and patterns have commas of their own.
+_COMMA_LISTS = frozenset(LIST_KEYS) - {"conditions", "cors.origin_patterns"}
+#: What the manual calls the defaults of these options. A guard has no such word: only removing its key lifts it.
+_DEFAULT_WORDS = {
+    **dict.fromkeys(("conditions", "strip_prefix", "add_prefix", "redirect", "sticky_cookie"), ("none",)),
+    **dict.fromkeys(("max_body_size", "rate_limit"), ("none", "no limit", "unlimited")),
+    "path": ("all",),
+}
+#: What Traefik and Caddy call options of `forward_auth`, where the most similar name here does something else.
+_FOREIGN_NAMES = dict.fromkeys(("auth_response_headers", "response_headers", "copy_headers"), "identity_headers")
 #: The options that are set last, because they depend on others.
 LATE_KEYS = ("strip_prefix", "redirect.keep_path")
 #: The options that are not named as their field.
@@ -59,7 +70,8 @@ def parse_route(text: str) -> Route:
         raise ValueError(f"The route cannot be read as HOST,KEY=VALUE: {error}.") from error
     has_address = bool(parts) and "=" not in parts[0].partition("/")[0]
     route = parse_address(parts.pop(0)) if has_address else Route()
-    options = [_option(part) for part in parts]
+    is_plain_host = has_address and route == Route(hosts=route.hosts)
+    options = _options(parts, "hosts" if is_plain_host else "")
     seen: set[str] = set()
     for key, value in sorted(options, key=lambda option: option[0] in LATE_KEYS):
         if key in seen and not takes_list(key):
@@ -68,6 +80,22 @@ def parse_route(text: str) -> Route:
         set_option(route, key, value)
     check_route(route)
     return route
+
+
+def _options(parts: list[str], previous: str) -> Iterator[tuple[str, str]]:
+    """Yield each key with its value. In `hosts=a.test,b.test`, the second part continues the `previous` option."""
+    for part in parts:
+        previous, value = (previous, part) if previous in _COMMA_LISTS and _is_item(part) else _option(part)
+        yield previous, value
+
+
+def _is_item(part: str) -> bool:
+    """Tell whether a part is nothing like an option, not even a misspelled one."""
+    if "=" in part or re.fullmatch(r"[a-z_-]*", part):
+        return False
+    key = part[:80].lower().replace("-", "_")
+    switches = (name for name, parser in _PARSERS.items() if parser is parse_bool)
+    return key.partition(".")[0] not in OPTION_NAMES and not closest(key, (*switches, "strip_prefix"))
 
 
 def _option(text: str) -> tuple[str, str]:
@@ -107,17 +135,43 @@ def check_key(key: str) -> None:
     if group == "rewrites":
         split_rewrite_key(key)
     elif key not in _PARSERS and group not in HEADER_KEYS:
-        hint = did_you_mean(key[:80], _PARSERS) or did_you_mean(group[:80], (*HEADER_KEYS, "rewrites"))
-        known = ", ".join([*_PARSERS, *HEADER_KEYS, "rewrites"])
-        raise ValueError(f"A route has no option {key[:80]!r}{hint or f'; it has {known}.'}")
+        raise ValueError(f"A route has no option {key[:80]!r}{_hint(key[:80])}")
+
+
+def _hint(key: str) -> str:
+    """Return the end of the sentence about an unknown option. In a known group, only the names within it compare."""
+    written = re.sub(r"(?<=[a-z])(?=[A-Z])|-", "_", key).lower()
+    group, _, name = written.partition(".")
+    members = [known.partition(".")[2] for known in _PARSERS if known.startswith(f"{group}.")]
+    if name and members:
+        meant = _FOREIGN_NAMES[name] if _FOREIGN_NAMES.get(name) in members else closest(name, members)
+        return f"; did you mean '{group}.{meant}'?" if meant else f"; {group} has {', '.join(members)}."
+    similar = did_you_mean(group, OPTION_NAMES) or did_you_mean(written, _PARSERS)
+    return similar or f"; it has {', '.join(OPTION_NAMES)}."
 
 
 def set_option(route: Route, key: str, text: str) -> None:
     """Set an option, or add an item to one that is a list. Raise ValueError for an unknown key or a wrong value."""
     check_key(key)
     group, _, header = key.partition(".")
-    if group in HEADER_KEYS:
+    if group not in HEADER_KEYS:
+        for item in _items(key, text):
+            _set_value(route, key, item)
+    elif header in GUARDS:
+        raise ValueError(f"{header} would be a header here, and guard nothing; put it next to {group}.")
+    else:
         getattr(route, group)[header] = text
+
+
+def _items(key: str, text: str) -> list[str]:
+    if key not in _COMMA_LISTS:
+        return [text]
+    comma = ", *(?=/)" if key == "strip_prefix" else ","  # a path may have a comma
+    return [item.strip() for item in re.split(comma, text)]
+
+
+def _set_value(route: Route, key: str, text: str) -> None:
+    if text.lower() in _DEFAULT_WORDS.get(key, ()):
         return
     if not text:  # an unset variable must not lift a restriction
         raise ValueError(f"{key} is empty; give it a value, or remove it.")
@@ -125,7 +179,7 @@ def set_option(route: Route, key: str, text: str) -> None:
         text = _SWITCHES.get(text.lower(), text)
     if key == "strip_prefix" and text in ("true", "false"):
         route.strip_prefixes.extend([_own_prefix(route)] if text == "true" else [])
-    elif group == "rewrites":
+    elif key.startswith("rewrites."):
         set_rewrite_option(route, key, text)
     else:
         _store(route, _FIELDS.get(key, key), _PARSERS[key](text))
@@ -220,6 +274,8 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
     "hold": parse_duration,
     "compress": parse_bool,
 }
+#: The keys at the top of a route's mapping.
+OPTION_NAMES = (*dict.fromkeys(key.partition(".")[0] for key in _PARSERS), *HEADER_KEYS, "rewrites")
 
 
 def route_text(route: Route) -> str:

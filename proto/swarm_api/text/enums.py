@@ -1,6 +1,7 @@
 """Enumerations as people see them: `TASK_STATE_RUNNING` of the API is `running` in tables, JSON, flags and metrics."""
 
 import re
+from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
 V = TypeVar("V", bound=int)
 
 _WORD_START = re.compile(r"(?<!^)(?=[A-Z])")
+_SEPARATORS = re.compile(r"[-_ ]")
 
 
 @cache
@@ -59,6 +61,18 @@ def choices(enum: Any) -> list[str]:
 
 def parse_choice(enum: "_EnumTypeWrapper[V]", word: object, what: str) -> V:
     """The value for one of `choices`; ValueError, which calls it a `what`, for any other word."""
-    if word not in choices(enum):
+    chosen = as_listed(str(word), choices(enum))
+    if chosen not in choices(enum):
         raise ValueError(f"{word!r} is not a valid {what}; use {', '.join(choices(enum))}")
-    return from_label(enum, str(word))
+    return from_label(enum, chosen)
+
+
+def is_never(value: object) -> bool:
+    """Tell whether a value says that something is not to happen, in the place of a time or a schedule."""
+    return str(value).strip().lower() in ("never", "none", "off", "no", "false")
+
+
+def as_listed(written: str, words: Iterable[str]) -> str:
+    """Return the word that differs only in case and separators, as `client-ip` does from `ClientIP`; else `written`."""
+    letters = _SEPARATORS.sub("", written.lower())
+    return next((word for word in words if _SEPARATORS.sub("", word) == letters), written)

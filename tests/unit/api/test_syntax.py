@@ -31,6 +31,7 @@ def test_what_is_no_size(text: str) -> None:
         ("1m30s", 90 * 10**9),
         ("1.5s", 15 * 10**8),
         ("20ms", 2 * 10**7),
+        ("1 s", 10**9),
         ("1h", 3600 * 10**9),
     ],
 )
@@ -38,7 +39,7 @@ def test_durations(text: str, length_ns: int) -> None:
     assert parse_duration_ns(text) == length_ns
 
 
-@pytest.mark.parametrize("text", ["", "soon", "1 s", "s", "-5s", "1x", "9" * 30 + "h"])
+@pytest.mark.parametrize("text", ["", "soon", "1 1s", "s", "-5s", "1x", "9" * 30 + "h"])
 def test_what_is_no_duration(text: str) -> None:
     with pytest.raises(ValueError, match="duration"):
         parse_duration_ns(text)

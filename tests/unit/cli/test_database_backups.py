@@ -38,6 +38,7 @@ def test_the_password_on_the_command_line_of_redis_is_in_no_argument(shop, swarm
     [
         ("{database: mongo, keep: 2}", "", "'mongo' is no known kind of database"),
         ("{databse: redis, keep: 2}", "", "write 'database'"),
+        ("postgress", "", "write 'x-backup: postgres'"),
         ("{database: redis, dump: cat}", "", "has its own commands"),
         ("{database: redis, consistency: stop}", "", "has its own commands"),
         ("postgres", SECOND_USER, "set 'service'"),
@@ -49,7 +50,7 @@ def test_a_policy_that_cannot_work_is_refused(shop, policy, others, reason):
     assert reason in refused.err
 
 
-@pytest.mark.parametrize("value", ["postgress", "[postgres]", "{database: orders}"])
+@pytest.mark.parametrize("value", ["nightly", "[orders]", "{database: orders}"])
 def test_a_value_for_another_tool_gets_a_warning_with_the_words(shop, value):
     deployed = shop.deploy(value)
     assert deployed.code == 0

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from swarm_api import compose
 from swarm_api.compose import ComposeError
+from swarm_api.compose._own_keys import homes
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 
@@ -43,7 +44,7 @@ KEYS = {
 def converted(tmp_path):
     def run(service="", top=""):
         (tmp_path / "compose.yaml").write_text(f"{top}\nservices:\n  web:\n    image: busybox\n    {service}\n")
-        return convert(load([str(tmp_path / "compose.yaml")], name="shop", environ={}), "shop")
+        return convert(load([str(tmp_path / "compose.yaml")], name="shop", environ={}, is_for_convert=True), "shop")
 
     return run
 
@@ -59,13 +60,11 @@ def said(converted):
     return run
 
 
-def test_these_are_all_of_our_keys():
+def test_every_key_in_the_source_is_known():
     source = "".join(path.read_text() for path in Path(compose.__file__).parent.glob("*.py"))
-    of_volumes = {"x-recreate-after"}
-    assert set(re.findall(r'"(x-[a-z-]+)"', source)) - {"x-job-triggers", "x-step-of", "x-route"} == {
-        *KEYS,
-        *of_volumes,
-    }
+    known = {key for key in homes() if key.startswith("x-")}
+    assert set(re.findall(r'"(x-[a-z-]+)"', source)) - {"x-job-triggers", "x-step-of", "x-route"} == known
+    assert set(KEYS) <= known
 
 
 @pytest.mark.parametrize("key", KEYS)
@@ -82,7 +81,7 @@ def test_a_near_miss_names_the_key(said, key):
 def test_a_key_at_the_wrong_level_warns(said, key):
     entry = f"{key}: {KEYS[key][1]}"
     for place in ("deploy: {resources: {%s}}", MOUNT % "volume: {%s}", BACKUP, "networks: {default: {%s}}"):
-        assert f"{key} has no effect; put it" in said(place % entry)
+        assert re.search(f"{key} has no effect.*; (put it|did you mean 'schedule')", said(place % entry))
     assert f"{key} has no effect; put it" in said(top=f"{entry}\nx-other: &other 1")
 
 
