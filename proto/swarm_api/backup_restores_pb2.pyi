@@ -59,6 +59,10 @@ class RestoreBackupsRequest(_message.Message):
     LIVE_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     CONFIRMED_PLAN_FIELD_NUMBER: _builtins.int
+    TOGETHER_FIELD_NUMBER: _builtins.int
+    ALONE_FIELD_NUMBER: _builtins.int
+    LAST_GOOD_FIELD_NUMBER: _builtins.int
+    AS_IN_0_3_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -83,6 +87,16 @@ class RestoreBackupsRequest(_message.Message):
     """with `volume`: this very backup, also a doubtful one"""
     confirmed_plan: _builtins.str
     """the plan_id of a dry run; another plan is refused, and so is this one a second time"""
+    together: _builtins.bool
+    """Without these, the manager refuses what would set back other data than `volume`, or pass over the latest backup.
+    with `volume`: also restore the data that were backed up at the same moment
+    """
+    alone: _builtins.bool
+    """with `volume`: leave those as they are"""
+    last_good: _builtins.bool
+    """take an earlier backup if the latest is doubtful, damaged or part of a broken moment"""
+    as_in_0_3: _builtins.bool
+    """set for clients of 0.3: `volume` alone, the latest backup even if doubtful, and live loads"""
     @_builtins.property
     def confirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the snapshots of a dry run; if there are any, others are refused"""
@@ -108,10 +122,14 @@ class RestoreBackupsRequest(_message.Message):
         live: _builtins.bool = ...,
         snapshot_id: _builtins.str = ...,
         confirmed_plan: _builtins.str = ...,
+        together: _builtins.bool = ...,
+        alone: _builtins.bool = ...,
+        last_good: _builtins.bool = ...,
+        as_in_0_3: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "alone", b"alone", "as_in_0_3", b"as_in_0_3", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "last_good", b"last_good", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "together", b"together", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

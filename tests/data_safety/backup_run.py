@@ -69,6 +69,8 @@ _POLICIES = {
     "dump": {"dump": {"command": ["dump"]}, "load": {"command": ["load"]}},
 }
 _KEEP = {"last": {"last": 1}, "daily": {"daily": 7, "weekly": 4}}
+# The user wants the backup that was shown as ok. Earlier releases take it unasked.
+_LAST_GOOD = {"last_good": True} if "last_good" in RestoreBackupsRequest.DESCRIPTOR.fields_by_name else {}
 _REFUSALS = (RefusedError, NotFoundError, AlreadyExistsError)
 
 
@@ -196,7 +198,7 @@ class BackupRun(Run):
         self._ask(RunBackupsRequest())
 
     def restore(self):
-        self._ask(RestoreBackupsRequest(volume=self._name))
+        self._ask(RestoreBackupsRequest(volume=self._name, **_LAST_GOOD))
 
     def _ask(self, request):
         try:
@@ -226,14 +228,14 @@ class BackupRun(Run):
             self.world.replace_machine(host.name)
             self._mend()
             self.world.busy_until_ns = self.world.now_ns + int(delay_s) * SECOND_NS
-            self._drill(RestoreBackupsRequest(from_node=host.node_id, force=True))
+            self._drill(RestoreBackupsRequest(from_node=host.node_id, force=True, **_LAST_GOOD))
 
     def lose_cluster(self):
         self._manager.resign()
         self.world.restore_state()
         self._manager.lead()
         self._mend()
-        self._drill(RestoreBackupsRequest(all=True))
+        self._drill(RestoreBackupsRequest(all=True, **_LAST_GOOD))
 
     def recover(self):
         self._mend()

@@ -123,7 +123,7 @@ class Drill:
         source = ("--from", self.premises.target, "--passphrase-file", self.premises.passphrase)
         self.manager.run(["swarm-cli", "restore", *source, "--advertise-addr", self.manager.address])
         self.swarm.form()
-        self.cli("backups", "restore", "--all", "--yes")
+        self.cli("backups", "restore", "--all", "--last-good", "--yes")
 
     def tidy_up(self) -> None:
         """Remove the lost nodes, and have the database where the next round loses it."""

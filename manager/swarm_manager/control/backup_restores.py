@@ -43,7 +43,7 @@ from swarm_manager.core.backups.restore_places import (
     old_copy_warnings,
 )
 from swarm_manager.core.backups.restored_state import is_reading_targets
-from swarm_manager.core.backups.restores import begin, lacks_dump, record_at, refuse_second
+from swarm_manager.core.backups.restores import Pick, begin, can_load_live, lacks_dump, record_at, refuse_second
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.data.copies import Copy, place_of
@@ -75,6 +75,10 @@ class BackupRestoresRpcs(ServicerBase):
             raise BadRequestError("Only one volume can be restored under a new name; name that volume.")
         if request.snapshot_id and (request.at_s or not request.volume):
             raise BadRequestError("A snapshot is one backup of one volume; name that volume, and give no time.")
+        if request.alone and (request.together or not request.volume):
+            raise BadRequestError("Only a named volume is restored alone; name it, and do not ask for the others too.")
+        if request.together and request.as_name:
+            raise BadRequestError("Only one volume can be restored under a new name; do not ask for the others too.")
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RestoreBackupsResponse:
             return _Plan(view, changes, request).decide()
@@ -143,6 +147,12 @@ def _plan_id(view: View, restores: Sequence[PlannedRestore]) -> str:
     return hashlib.sha256(repr(sorted(facts)).encode()).hexdigest()[:ID_LENGTH]
 
 
+def _pick(request: RestoreBackupsRequest) -> Pick:
+    if request.last_good:
+        return Pick.LAST_GOOD
+    return Pick.LATEST if request.as_in_0_3 else Pick.UNDISPUTED
+
+
 def _joined(sentences: list[str]) -> str:
     text = sentences[0]
     for shown, sentence in enumerate(sentences[1:], 1):
@@ -176,6 +186,8 @@ class _Plan:
                 reply.refusals.append(f"{error}{left_out}")
         if not reply.restores:
             raise RefusedError(_joined([*reply.refusals, *reply.warnings, *reply.in_place]))
+        if request.volume and not request.together:
+            self._refuse_unnamed()
         if not request.as_name:
             records = {planned.series_id: planned.record for planned in reply.restores}
             reply.warnings.extend(mismatch_warnings(self._view, records))
@@ -183,6 +195,24 @@ class _Plan:
         reply.plan_id = _plan_id(self._view, reply.restores)
         self._refuse_unconfirmed()
         return reply
+
+    def _refuse_unnamed(self) -> None:
+        """Refuse to overwrite the other data of the moment, or to give them less than their latest backup."""
+        named, *others = self._reply.restores
+        set_back = [
+            planned.volume
+            for planned in others
+            if planned.overwrites or planned.record != self._view.backup_series[planned.series_id].records[-1]
+        ]
+        if set_back:
+            remedy = Remedy(
+                action="Restore them together, or this one alone, which may then not match the others.",
+                cli="add --together, or --alone if the data need not match (swarm-cli 0.5 or later)",
+                rpc="RestoreBackups",
+                field="together",
+            )
+            cause = f"A restore of {named.volume} would also set back {first_few(set_back)}"
+            raise RefusedError(f"{cause}, as they were backed up at one moment", remedy)
 
     def _refuse_unconfirmed(self) -> None:
         request, reply = self._request, self._reply
@@ -196,14 +226,14 @@ class _Plan:
             raise RefusedError("The data or their backups have changed since you confirmed the restore; ask again.")
 
     def _named(self) -> list[Covered]:
-        """Return the named data and, unless they get a new name, the others of their backup's moment."""
+        """Return the named data and, unless they are to come alone, the others of their backup's moment."""
         view, request = self._view, self._request
         series = named_series(view, request.volume, request.from_node, request.snapshot_id)
         named = self._destination(series)
-        if request.as_name:
+        if request.as_name or request.alone or request.as_in_0_3:
             return [named]
         try:
-            record = record_at(view, series, request.at_s, request.snapshot_id)
+            record = record_at(view, series, request.at_s, request.snapshot_id, _pick(request))
         except RestoreError as error:
             raise RefusedError(str(error)) from None
         self._snapshot_id = record.snapshot_id
@@ -291,7 +321,6 @@ class _Plan:
         view, request = self._view, self._request
         refuse_second(group)
         asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
-        asked.live = request.live
         asked.plan_id = self._stored_plan_id
         asked.snapshot_id = self._snapshot_id
         asked.node_id = self._node_for(group)
@@ -304,7 +333,8 @@ class _Plan:
                 warnings and is_folder(covered.volume) and not asked.privileged
             ):  # no task of the caller could write there
                 raise RestoreError(warnings[0])
-            begun.append(begin(view, covered, asked, request.at_s))
+            asked.live = request.live or (request.as_in_0_3 and can_load_live(view, covered))
+            begun.append(begin(view, covered, asked, request.at_s, _pick(request)))
         for series in begun:
             restore = series.restore
             self._changes.update(series)

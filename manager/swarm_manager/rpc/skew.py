@@ -8,6 +8,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 from swarm_api import releases
+from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.backup_targets_pb2 import AddBackupTargetRequest
 from swarm_api.features import feature_refusal, may_have_new_feature, new_feature
 
@@ -51,6 +52,8 @@ def set_earlier_defaults(caller: Caller, request: Message) -> None:
         return
     if isinstance(request, AddBackupTargetRequest) and not request.spec.HasField("min_age_s"):
         request.spec.min_age_s = 0
+    if isinstance(request, RestoreBackupsRequest):
+        request.as_in_0_3 = True
 
 
 def checking_features(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Handlers:

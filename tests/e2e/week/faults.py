@@ -53,7 +53,7 @@ def lose_a_node_with_its_data(week: Week) -> None:
     back_up(week, names)
     lost.destroy()
     premises.swarm.wait_ready(len(premises.hosts) - 1, DEADLINE_S)
-    week.shop.cli("backups", "restore", "--yes", "--from-node", lost.name)
+    week.shop.cli("backups", "restore", "--yes", "--last-good", "--from-node", lost.name)
     week.judge.note_restore(names, began)
     week.shop.cli("node", "demote", lost.name)
     week.shop.cli("node", "rm", lost.name)

@@ -25,6 +25,7 @@ class Difference:
     manual: str
     lines: list[str]
     corrected: str = ""  #: the wrong result that those releases gave
+    now: dict | None = None  #: the outcome, if it is that of no release
 
 
 def recorded(release: str) -> dict[str, Outcome]:
@@ -48,4 +49,6 @@ def promised() -> dict[str, dict[str, Outcome]]:
         for name in difference.lines:
             for release in difference.releases:
                 del outcomes[name][release]
+            if difference.now:
+                outcomes[name]["differences.toml"] = Outcome(**difference.now)
     return dict(outcomes)

@@ -130,7 +130,7 @@ def test_an_old_state_learns_of_later_backups(shop, cluster, tmp_path):
     del series.records[-1]
     lose_the_cluster(cluster, series, is_read=False)
     reader = in_background(read_targets(cluster, cluster.term))
-    done = shop.restore("--all")
+    done = shop.restore("--all", "--last-good")
     assert reader.cancel(), reader.exception()
     assert [write.snapshot.id for write in shop.writes] == ["newer", "newer"], done.err
     found = shop.series.records[-1]

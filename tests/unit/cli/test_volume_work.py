@@ -21,6 +21,7 @@ services:
 volumes: {data: {x-backup: %s}, log: {x-backup: %s}, files: {x-backup: true}}
 """
 STOP = "{consistency: stop}"
+EARLIER = "shop_data --together --last-good"
 COMMANDS = {
     "backup": "backups run -d shop_data",
     "restore": "backups restore -d --yes shop_data",
@@ -204,8 +205,8 @@ def two_moments(shop):
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ("shop_log", {"shop_data": "00000003", "shop_log": "00000004"}),
-        ("shop_log --snapshot 00000002", {"shop_data": "00000001", "shop_log": "00000002"}),
+        ("shop_log --together", {"shop_data": "00000003", "shop_log": "00000004"}),
+        ("shop_log --together --snapshot 00000002", {"shop_data": "00000001", "shop_log": "00000002"}),
         ("shop_log --as shop_look", {"shop_look": "00000004"}),
     ],
 )
@@ -224,7 +225,8 @@ def test_a_moment_that_has_lost_a_part_is_restored_only_by_name(two_moments, clu
     del log.records[-1]
     cluster.put(log)
     assert "may not match" in two_moments.run("backups restore --dry-run shop_data --snapshot 00000003").err
-    assert planned(two_moments, "shop_data") == {"shop_data": "00000001", "shop_log": "00000002"}
+    assert "has no matching backup" in two_moments.run("backups restore --yes --together shop_data").err
+    assert planned(two_moments, EARLIER) == {"shop_data": "00000001", "shop_log": "00000002"}
 
 
 def test_a_drain_that_is_to_move_a_volume_does_not_strand_it_during_its_backup(shop, cluster):
@@ -250,7 +252,7 @@ def test_a_moment_of_three_that_has_lost_one_gives_way_to_a_whole_one(two_moment
     third.records.add(snapshot_id="a", target_id="t1", moment_id=first)
     third.lost.add(snapshot_id="b", target_id="t1", moment_id=second)
     cluster.put(third)
-    assert planned(two_moments, "shop_data")["shop_data"] == "00000001"
+    assert planned(two_moments, EARLIER)["shop_data"] == "00000001"
 
 
 def test_half_a_moment_is_doubtful_in_case_a_check_brings_it_back(shop):

@@ -23,8 +23,11 @@ from swarm_cli.session import current
     "--from-node", "--from", metavar="NODE", help="Restore all data of a lost node; with VOLUME, that node's copy."
 )
 @click.option("--all", is_flag=True, help="Restore all data that are out of reach.")
-@click.option("--at", type=MOMENT, help="Use the last good backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
+@click.option("--at", type=MOMENT, help="Use the latest backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
 @click.option("--snapshot", "snapshot_id", metavar="ID", help="Use this backup of VOLUME, even if it is doubtful.")
+@click.option("--last-good", is_flag=True, help="Use an earlier backup if the latest is doubtful or damaged.")
+@click.option("--together", is_flag=True, help="Also restore the data that were backed up at one moment with VOLUME.")
+@click.option("--alone", is_flag=True, help="Leave those data as they are, although they may then not match.")
 @click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")
 @click.option("--node", metavar="NODE", help="Node that gets the data (default: one that suits their services).")
 @click.option("--force", is_flag=True, help="Overwrite files on that node that the cluster does not know.")
@@ -35,12 +38,17 @@ from swarm_cli.session import current
 def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chosen: Any) -> None:
     """Restore a volume or folder, or all data of lost nodes.
 
-    It first says how old the backups are. The restores go on if you interrupt the command.
+    It first says how old the backups are. Without a prompt, it sets back no other data than those named, and passes
+    over no newer backup, unless you give --together or --last-good. The restores go on if you interrupt the command.
     """
     restores = current().client.restores
     request = RestoreBackupsRequest(at_s=max(int(at.timestamp()), 1) if at else 0, **chosen)
     if request.all == bool(request.volume or request.from_node):
         raise click.UsageError("Give a volume, --from-node NODE, or only --all.")
+    is_harmless = bool(request.as_name) and not request.force
+    if not (yes or is_harmless):  # the user sees the plan, and agrees to that
+        request.last_good = True
+        request.together |= bool(request.volume) and not (request.alone or request.as_name)
     plan = restores.plan(request)
     for planned in plan.restores:
         echo(_describe(planned))
@@ -51,7 +59,7 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     if dry_run:
         return
     if not plan.plan_id:  # a manager of 0.3 does not say
-        plan.is_harmless = bool(request.as_name) and not request.force
+        plan.is_harmless = is_harmless
     ask("The services will lack what they wrote after these backups.", yes=yes or plan.is_harmless)
     request.confirmed_plan = plan.plan_id
     request.confirmed.extend(planned.record.snapshot_id for planned in plan.restores)

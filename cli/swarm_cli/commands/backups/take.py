@@ -58,8 +58,8 @@ def _warn_of(series: BackupSeries, record: BackupRecord) -> None:
         warn(f"{_place(series)}: {remark}")
     if record.doubts:
         warn(
-            f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} Restores skip it; if the data "
-            f"are right, run 'swarm-cli backups accept {quote(name_of(series))}'."
+            f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} If the data are right, "
+            f"run 'swarm-cli backups accept {quote(name_of(series))}'; until then, a restore asks you to choose."
         )
 
 

@@ -77,6 +77,13 @@ def restore_warnings(series: BackupSeries, chosen: BackupRecord, at_s: int) -> I
     elif skipped and skipped[-1].doubts:
         subject = f"The newer snapshot {skipped[-1].snapshot_id} of {name_of(series)}"
         yield f"{subject} is doubtful, and is restored only if you name it. {' '.join(skipped[-1].doubts)}"
+    if has_lost_newer(series, chosen, at_s):
+        yield f"A newer backup of {name_of(series)} is missing or damaged in its target."
+
+
+def has_lost_newer(series: BackupSeries, chosen: BackupRecord, at_s: int) -> bool:
+    """Say whether a later backup, up to a time or of all, was found missing or damaged."""
+    return any(record.taken_s > chosen.taken_s for record in series.lost if not at_s or record.taken_s <= at_s)
 
 
 def open_doubt(series: BackupSeries) -> BackupRecord | None:

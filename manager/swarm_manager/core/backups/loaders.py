@@ -1,5 +1,6 @@
 """The container in which a node loads a dump: its service's next task, without network and ports."""
 
+import posixpath
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -31,6 +32,8 @@ from swarm_manager.core.state.snapshot import View
 
 _HOST = re.compile(r"""(?:\s-h\s*|host[= ]|@|://)["']?([\w.-]++)(?![^\s/]*@)""", re.IGNORECASE)
 _VARIABLE = re.compile(r"\$\{?(\w+)\}?")
+_PROGRAM = re.compile(r"(?:^|[;&|(\n]|sh\s+(?:-\w+\s+)*|(?:source|exec|\s\.)\s)\s*(?=([\w./-]+))")
+_COMMENT = re.compile(r"(?<!\S)#.*")
 _HOST_VARIABLES = ("PGHOST", "MYSQL_HOST")
 
 
@@ -134,7 +137,17 @@ def _calls_other_service(view: View, service: Service, policy: BackupPolicy) -> 
     if shared_service(spec):
         return True
     env = {name: value for name, _, value in (entry.partition("=") for entry in spec.container.env)}
-    text = _VARIABLE.sub(lambda found: env.get(found[1], ""), " ".join(policy.load.command))
+    command = " ".join(policy.load.command)
+    text = _VARIABLE.sub(lambda found: env.get(found[1], ""), "\n".join([command, *_scripts(view, spec, command)]))
     hosts = {*_HOST.findall(text), *(env.get(name) for name in _HOST_VARIABLES)} - _names(service)
     neighbours = {other for attachment in spec.networks for other in view.services_in_network(attachment.target)}
     return any(hosts & _names(view.services[other]) for other in neighbours)
+
+
+def _scripts(view: View, spec: TaskSpec, command: str) -> Iterator[str]:
+    """Yield the mounted files that the command runs, without comments. One that it only reads may name any host."""
+    programs = set(map(posixpath.basename, _PROGRAM.findall(command)))
+    for file in spec.container.configs:
+        config = view.configs.get(file.config_id)
+        if config and posixpath.basename(file.target.name) in programs:
+            yield _COMMENT.sub("", config.spec.data.decode(errors="replace"))

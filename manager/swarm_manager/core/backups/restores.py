@@ -12,6 +12,7 @@ Theory of operation
     nodes of an earlier release, happens in LOADING instead: its copy begins empty or stays as it is.
 """
 
+import enum
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from shlex import quote
@@ -27,6 +28,7 @@ from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.anonymous import origin_of
+from swarm_manager.core.backups.doubts import has_lost_newer
 from swarm_manager.core.backups.loaders import loader_for, loads_live
 from swarm_manager.core.backups.moments import latest_whole
 from swarm_manager.core.backups.policies import Covered, is_restoring
@@ -35,28 +37,58 @@ from swarm_manager.core.data.copies import Copy, copy_on, note_given_up, place_o
 from swarm_manager.core.data.folders import is_used_elsewhere
 from swarm_manager.core.data.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 STOP_REASON = Work.RESTORE
 
 
-def record_at(view: View, series: BackupSeries, at_s: int = 0, snapshot_id: str = "") -> BackupRecord:
-    """Return the named backup, or else the latest good one up to a time, or of all; else raise RestoreError."""
+class Pick(enum.Enum):
+    """Which backup a restore takes if it names none."""
+
+    UNDISPUTED = enum.auto()  # the latest if it is good, and else none
+    LAST_GOOD = enum.auto()
+    LATEST = enum.auto()  # also a doubtful one, as release 0.3 did
+
+
+def record_at(
+    view: View, series: BackupSeries, at_s: int = 0, snapshot_id: str = "", pick: Pick = Pick.LAST_GOOD
+) -> BackupRecord:
+    """Return the named backup, or else the pick among those up to a time, or among all; else raise RestoreError."""
     records = [record for record in series.records if record.target_id in view.backup_targets]
     if not records:
         raise RestoreError(f"No target of this cluster has a complete backup of {name_of(series)}.")
     if snapshot_id:
         return _named_record(view, series, records, snapshot_id)
     in_time = [record for record in records if not at_s or record.taken_s <= at_s]
-    if in_time and all(record.doubts for record in in_time):
+    if not in_time:
+        raise RestoreError(f"The oldest backup of {name_of(series)} is of {_time(records[0])}; give a later time.")
+    good = [record for record in in_time if not record.doubts]
+    if not good and pick is not Pick.LATEST:
         command = f"swarm-cli backups restore {quote(name_of(series))} --snapshot {in_time[-1].snapshot_id}"
         subject = f"{name_of(series)} has only doubtful backups{' up to that time' if at_s else ''}"
         raise RestoreError(f"{subject}; to use the latest anyway, run '{command}'.")
-    if early := [record for record in in_time if not record.doubts]:
-        return latest_whole(view, early)
-    oldest = datetime.fromtimestamp(records[0].taken_s, UTC)
-    raise RestoreError(f"The oldest backup of {name_of(series)} is of {oldest:%Y-%m-%dT%H:%M:%SZ}; give a later time.")
+    chosen = in_time[-1] if pick is Pick.LATEST else latest_whole(view, good)
+    if pick is not Pick.LAST_GOOD:
+        _refuse_passing_over(series, chosen, in_time[-1], at_s)
+    return chosen
+
+
+def _refuse_passing_over(series: BackupSeries, chosen: BackupRecord, latest: BackupRecord, at_s: int) -> None:
+    """Raise RestoreError if a newer backup was taken. Only the user knows whether its data can be done without."""
+    subject = f"The latest backup of {name_of(series)}{' up to that time' if at_s else ''}"
+    if chosen != latest:
+        fault = "is doubtful" if latest.doubts else "has no matching backup of the other data"
+        choice = f"restore it with --snapshot {latest.snapshot_id}, or that of {_time(chosen)} with --last-good"
+        raise RestoreError(" ".join([f"{subject} {fault}; {choice}.", *latest.doubts]))
+    if has_lost_newer(series, chosen, at_s):
+        choice = f"restore that of {_time(chosen)} with --last-good, or with --snapshot {chosen.snapshot_id}"
+        raise RestoreError(f"{subject} is missing or damaged in its target; {choice}.")
+
+
+def _time(record: BackupRecord) -> str:
+    return f"{datetime.fromtimestamp(record.taken_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _named_record(view: View, series: BackupSeries, records: list[BackupRecord], snapshot_id: str) -> BackupRecord:
@@ -70,10 +102,13 @@ def _named_record(view: View, series: BackupSeries, records: list[BackupRecord],
     raise RestoreError(f"{name_of(series)} has no snapshot {snapshot_id[:64]!r}; '{listing}' lists them.")
 
 
-def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> BackupSeries:
+def begin(
+    view: View, covered: Covered, asked: BackupRestore, at_s: int = 0, pick: Pick = Pick.UNDISPUTED
+) -> BackupSeries:
     """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
     series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
-    record, was_lost = record_at(view, series, at_s, asked.snapshot_id), bool(copy.node_id) and is_away(view, copy)
+    record = record_at(view, series, at_s, asked.snapshot_id, pick)
+    was_lost = bool(copy.node_id) and is_away(view, copy)
     if why := why_held(view, covered.volume, [asked.node_id]):
         raise RestoreError(why)
     if copy.node_id not in ("", asked.node_id) and not was_lost:
@@ -85,6 +120,7 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
     follows_failed_load = lacks_dump(series)
     restore.CopyFrom(asked)
     restore.live |= covered.is_replicated  # other files under one replica would never reach the rest
+    restore.live |= has_service_of_0_3(view, covered) and can_load_live(view, covered)
     restore.follows_failed_load = follows_failed_load
     restore.message = "Waiting for its turn."
     restore.epoch = view.cluster.restoration.epoch if view.cluster else 0
@@ -98,6 +134,20 @@ def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> 
         _require_loader(view, covered)
     check(view, restore)
     return series
+
+
+def has_service_of_0_3(view: View, covered: Covered) -> bool:
+    """Say whether the copy's `x-backup` means what it did in release 0.3."""
+    service = view.named(SERVICE, covered.service)
+    return service is not None and is_of_0_3(view, service.id)
+
+
+def can_load_live(view: View, covered: Covered) -> bool:
+    """Say whether the copy's service is to run, and has a `load` of its own."""
+    service, policy = view.named(SERVICE, covered.service), covered.policy
+    if service is None or policy is None or policy.database or not policy.load.command:
+        return False
+    return not (is_stopped(service.spec) or is_scaled_to_zero(service.spec))
 
 
 def refuse_second(group: Sequence[Covered]) -> None:

@@ -6,14 +6,20 @@ import { byName, Card, Checkbox, Select, TextField } from "@/ui";
 
 type Option = [string, string];
 
-/** Return the fields of the RestoreBackupsRequest. */
+/** Return the fields of the RestoreBackupsRequest. The user confirms each volume and backup of the plan. */
 export function chosenRequest() {
+  const volume = text("volume").value;
+  const asName = text("as").value.trim();
+  const alone = Boolean(volume) && flag("alone").value;
   return {
-    volume: text("volume").value,
+    volume,
     fromNode: text("from").value,
     snapshotId: text("snapshot").value,
     node: text("node").value,
-    asName: text("as").value.trim(),
+    asName,
+    alone,
+    together: Boolean(volume) && !alone && !asName,
+    lastGood: true,
     force: flag("force").value,
     live: flag("live").value,
   };
@@ -33,6 +39,13 @@ export function RestoreChoices({ copies }: { copies: BackupSeries[] }) {
         <Select label="To node" options={[["", "One that suits the services"], ...places]} {...text("node")} />
         {volume && (
           <TextField label="As a new volume" hint="Optional: with a name, the present data stay." {...text("as")} />
+        )}
+        {volume && (
+          <Checkbox
+            label="Leave the other data of the same moment as they are"
+            hint="They may then not match."
+            {...flag("alone")}
+          />
         )}
         <Checkbox
           label="Overwrite files there that the cluster does not know"

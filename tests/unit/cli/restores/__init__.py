@@ -1,0 +1,1 @@
+"""What a restore agrees to, and what it leaves to the user."""
