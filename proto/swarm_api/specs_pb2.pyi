@@ -808,6 +808,27 @@ Global___TaskSpec: _TypeAlias = TaskSpec  # noqa: Y015
 class Standalone(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _DefaultNetwork:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _DefaultNetworkEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Standalone._DefaultNetwork.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        DEFAULT_NETWORK_UNDECIDED: Standalone._DefaultNetwork.ValueType  # 0
+        """its networks have not changed in a way that tells"""
+        DEFAULT_NETWORK_BRIDGE: Standalone._DefaultNetwork.ValueType  # 1
+        """it began there, or was connected to it"""
+        DEFAULT_NETWORK_NONE: Standalone._DefaultNetwork.ValueType  # 2
+        """it has left the last of its own networks, and was never in the bridge"""
+
+    class DefaultNetwork(_DefaultNetwork, metaclass=_DefaultNetworkEnumTypeWrapper): ...
+    DEFAULT_NETWORK_UNDECIDED: Standalone.DefaultNetwork.ValueType  # 0
+    """its networks have not changed in a way that tells"""
+    DEFAULT_NETWORK_BRIDGE: Standalone.DefaultNetwork.ValueType  # 1
+    """it began there, or was connected to it"""
+    DEFAULT_NETWORK_NONE: Standalone.DefaultNetwork.ValueType  # 2
+    """it has left the last of its own networks, and was never in the bridge"""
+
     @_typing.final
     class ImageLabelsEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
@@ -835,6 +856,7 @@ class Standalone(_message.Message):
     IMAGE_LABELS_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
     HAS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
+    DEFAULT_NETWORK_FIELD_NUMBER: _builtins.int
     auto_remove: _builtins.bool
     """remove it, and its anonymous volumes, when it has exited"""
     stdin_once: _builtins.bool
@@ -847,6 +869,8 @@ class Standalone(_message.Message):
     """set by the manager: the container's name for Docker's clients, if its service has another"""
     has_image_volumes: _builtins.bool
     """its image has a VOLUME, so it is placed as a container with data"""
+    default_network: Global___Standalone.DefaultNetwork.ValueType
+    """set by the manager: where it is while it names no network"""
     @_builtins.property
     def image_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """those of its image: listings find it by them, and nothing else reads them"""
@@ -861,10 +885,11 @@ class Standalone(_message.Message):
         image_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         shown_name: _builtins.str = ...,
         has_image_volumes: _builtins.bool = ...,
+        default_network: Global___Standalone.DefaultNetwork.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "has_image_volumes", b"has_image_volumes", "image_labels", b"image_labels", "port_group", b"port_group", "shown_name", b"shown_name", "stdin_once", b"stdin_once"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "default_network", b"default_network", "has_image_volumes", b"has_image_volumes", "image_labels", b"image_labels", "port_group", b"port_group", "shown_name", b"shown_name", "stdin_once", b"stdin_once"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -148,8 +148,8 @@ def is_at_rest(obj: Service | Task) -> bool:
 
 
 def was_given_files(run: RunStatus) -> bool:
-    """Say whether files were copied into the container before its first start, as compose does with some configs."""
-    return bool(run.acts) and run.acts[0].action == FILES_GIVEN
+    """Say whether files were copied into the container, as by `docker cp`, or by compose for some configs."""
+    return any(act.action == FILES_GIVEN for act in run.acts)
 
 
 def has_ended(run: RunStatus, number: int) -> bool:

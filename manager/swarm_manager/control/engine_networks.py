@@ -8,9 +8,11 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.networks import is_network
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.specs_pb2 import ServiceSpec, Standalone
 from swarm_api.types_pb2 import NetworkAttachmentConfig
 
+from swarm_manager.core.orchestrate.standalone import task_of
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.objects import LEFT_NETWORK_LABEL, left_network
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError
@@ -35,8 +37,21 @@ def join(service: Service, spec: ServiceSpec, wanted: NetworkAttachmentConfig) -
         raise RefusedError(f"Container {name_of(service)} has another network mode, and cannot join {wanted.target}.")
     if wanted.aliases or wanted.addresses:
         raise BadRequestError(f"The network {wanted.target} has no aliases or fixed addresses; leave them out.")
+    if mode == "bridge":
+        spec.task.standalone.default_network = Standalone.DEFAULT_NETWORK_BRIDGE
     if left_network(service):
         del spec.annotations.labels[LEFT_NETWORK_LABEL]
+
+
+def note_default_network(view: View, service: Service, spec: ServiceSpec) -> None:
+    """Note in `spec`, the container's next one, where it is without networks: the bridge only if it has been there."""
+    standalone = spec.task.standalone
+    had_networks, has_networks = bool(cluster_attachments(service.spec.task)), bool(cluster_attachments(spec.task))
+    if standalone.default_network or had_networks == has_networks:
+        return
+    task = task_of(view, service)
+    is_in_bridge = not had_networks or (task is not None and task.status.container.run.HasField("bridge"))
+    standalone.default_network = Standalone.DEFAULT_NETWORK_BRIDGE if is_in_bridge else Standalone.DEFAULT_NETWORK_NONE
 
 
 def refuse_start_outside(service: Service) -> None:

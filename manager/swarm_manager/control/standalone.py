@@ -33,6 +33,7 @@ from swarm_manager.core.access.container_names import docker_name, is_name_taken
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.backups.renamed_containers import renamed_records
+from swarm_manager.core.orchestrate.given_files import RECREATE, is_lost_for_good
 from swarm_manager.core.orchestrate.standalone import is_away, is_drained, is_over, needs_another_node, task_of
 from swarm_manager.core.schedule.projects import shared_node_warnings
 from swarm_manager.core.state.objects import copy_of, is_live
@@ -169,7 +170,7 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
     if request.HasField("stop_grace_period"):
         run.stop_grace_period.CopyFrom(with_grace(service, request.stop_grace_period).stop_grace_period)
     task = task_of(view, service)
-    is_dead = task is not None and is_away(view, task)
+    is_dead = task is not None and (is_away(view, task) or is_lost_for_good(task))
     if request.action == request.ACTION_STOP:
         if run.number and not service.pending_delete and (task is None or not is_over(service, task)):
             run.stopped = True
@@ -197,7 +198,13 @@ def _start_warnings(view: View, service: Service) -> Iterator[str]:
 
 
 def _refuse_unfit_place(view: View, service: Service) -> None:
-    if (task := task_of(view, service)) is None or is_away(view, task):
+    task = task_of(view, service)
+    if task is not None and is_lost_for_good(task):
+        raise RefusedError(
+            f"Container {name_of(service)} cannot start, because the files that were copied into it are gone or on "
+            f"another node than its data; {RECREATE}."
+        )
+    if task is None or is_away(view, task):
         return
     if is_drained(view, task):
         raise RefusedError(
@@ -228,6 +235,7 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
             raise RefusedError(f"The name {request.name} is under another policy; create a new container there.")
     spec = copy_of(service.spec)
     _change_networks(view, service, spec, request)
+    engine_networks.note_default_network(view, service, spec)
     for name in ("restart", "resources"):
         if request.HasField(name):
             getattr(spec.task, name).CopyFrom(getattr(request, name))

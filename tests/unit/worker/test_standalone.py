@@ -1,7 +1,8 @@
 """A standalone container is started once for each run, in whatever order the engine's news arrive."""
 
 from swarm_api.objects_pb2 import RunStatus, Task
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, RestartPolicy
+from swarm_api.states import was_given_files
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, RestartPolicy
 from swarm_worker.core import effects, events
 from swarm_worker.core.events import Container, Health, Phase, Step
 
@@ -91,3 +92,20 @@ def test_later_commands_do_not_make_it_forget_the_files_that_it_was_given() -> N
         story.happens(events.ActedOn("t1", action, {}))
     acts = story.last.container.run.acts
     assert (acts[0].action, acts[-1].number, len(acts)) == ("extract-to-dir", 41, 17)
+
+
+def test_files_that_come_after_other_acts_are_remembered_too() -> None:
+    story = running()
+    for action in ["kill", "extract-to-dir", *["exec_die"] * 40]:
+        story.happens(events.ActedOn("t1", action, {}))
+    assert was_given_files(story.last.container.run)
+
+
+def test_a_new_container_with_given_files_is_not_made_again_when_another_program_removes_it() -> None:
+    story = Story()
+    story.assigned(wanted(0))
+    story.done(Step.PREPARE, container(Phase.CREATED))
+    story.done(Step.INSPECT, seen(Phase.CREATED, 0))
+    story.happens(events.ActedOn("t1", "extract-to-dir", {}))
+    assert story.happens(events.ContainerGone("t1", "c1")) == []
+    assert story.last.state == TASK_STATE_FAILED

@@ -34,7 +34,7 @@ from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.spec.networks import uses_host_network
-from swarm_api.states import UNHEALTHY_IN_0_1
+from swarm_api.states import UNHEALTHY_IN_0_1, was_given_files
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import standalone
@@ -114,7 +114,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
 
 
 def _prepare(record: TaskRecord, context: NodeContext) -> None:
-    if record.started or record.state >= TaskState.TASK_STATE_STARTING:
+    if record.started or record.state >= TaskState.TASK_STATE_STARTING or was_given_files(record.run):
         record.advance(TaskState.TASK_STATE_FAILED, "gone", "its container is gone: another program removed it")
     elif context.confirmed and not (record.awaits_listing or context.shutdown):
         missing = _missing_requirement(record, context) or wait_for_manager(record)

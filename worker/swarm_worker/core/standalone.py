@@ -12,7 +12,7 @@ Theory of operation
 from datetime import datetime
 
 from swarm_api.objects_pb2 import RunStatus
-from swarm_api.states import was_given_files
+from swarm_api.states import FILES_GIVEN
 from swarm_api.types_pb2 import RestartPolicy, TaskState
 
 from swarm_worker.core.events import ActedOn, Container, Health, Phase, Step
@@ -108,8 +108,11 @@ def note_act(record: TaskRecord, event: ActedOn) -> None:
     """Add a signal, a copy or a command to the next report."""
     acts = record.run.acts
     acts.add(number=acts[-1].number + 1 if acts else 1, action=event.action, attributes=event.attributes)
-    lasting = 1 if was_given_files(record.run) else 0  # the leader needs that one when this node is down
-    del acts[lasting:-_KEPT_ACTS]
+    # The first copy stays for good: it tells the leader never to make this container again.
+    first_copy = next((act.number for act in acts if act.action == FILES_GIVEN), 0)
+    for index in reversed(range(len(acts) - _KEPT_ACTS)):
+        if acts[index].number != first_copy:
+            del acts[index]
 
 
 def take_answer(record: TaskRecord, step: Step, container: Container) -> None:

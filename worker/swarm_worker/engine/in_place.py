@@ -29,6 +29,8 @@ def network_changes(inspected: spec.Json, order: CreateOrder, names: Mapping[str
     present = [(name, address) for name, one in joined if (address := (one.get("IPAMConfig") or {}).get("IPv4Address"))]
     wanted = [(names[attachment.network_id], attachment.address) for attachment in order.task.networks]
     leaving = [name for name, address in present if (name, address) not in wanted]
+    if "none" in dict(joined) and (wanted or spec.engine_network(order.task) != "none"):
+        leaving.append("none")
     return leaving, [index for index, place in enumerate(wanted) if place not in present]
 
 
@@ -50,4 +52,10 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
                 ipv6_address=attachment.ipv6_address or None,
                 mac_address=mac,
             )
+            despite_lost_first_network(client, container_id, connect)
+        remaining = set(inspected["NetworkSettings"].get("Networks") or ()) - set(leaving)
+        if leaving and not remaining and not order.task.networks:
+            # At its next start, an engine puts a container without any network into its first one again.
+            name = spec.engine_network(order.task) if "none" in leaving else "none"
+            connect = partial(client.connect_container_to_network, container_id, name)
             despite_lost_first_network(client, container_id, connect)

@@ -14,7 +14,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.docker_view import docker_view_env
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.privileges import split_option
-from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.specs_pb2 import ContainerSpec, Standalone, TaskSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
 
@@ -148,8 +148,15 @@ def _network_mode(task: Task, networks: Mapping[str, str], partner: str) -> str:
         return f"container:{partner}"
     if task.networks:
         return networks[task.networks[0].network_id]
+    return engine_network(task)
+
+
+def engine_network(task: Task) -> str:
+    """Return the network of the engine that a task has while it is in none of the cluster's."""
     wanted = [attachment.target for attachment in task.spec.networks if attachment.target in ENGINE_NETWORKS]
-    return wanted[0] if wanted else "bridge"
+    is_cut_off = task.spec.standalone.default_network == Standalone.DEFAULT_NETWORK_NONE
+    default = "none" if is_cut_off else "bridge"
+    return wanted[0] if wanted else default
 
 
 def _name_resolution(order: CreateOrder) -> Json:

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import ExitStack
 from functools import partial
+from pathlib import PurePosixPath
 from typing import IO
 
 from swarm_api.containers_pb2 import (
@@ -81,8 +82,11 @@ class ArchiveRpcs(ContainerRpcs):
         is_new = self._container(start.task_id).phase is Phase.CREATED
         try:
             async with asyncio.timeout(None) as stall:
-                await self._extract(container_id, start, _data(requests, stall))
-                if is_new:
+                mounts = await self._mounts(container_id)
+                target = await mounts.resolve(start.folder)
+                mounts.check(target)
+                await self._extract(container_id, start, _data(requests, stall), mounts, target)
+                if is_new or not mounts.is_mounted(target):
                     self._tasks.post(ActedOn(start.task_id, FILES_GIVEN, {}))
                 return PutArchiveResponse()
         except TimeoutError as error:
@@ -106,11 +110,15 @@ class ArchiveRpcs(ContainerRpcs):
         for start in range(0, len(changes), _CHANGES_AT_ONCE):
             yield FileChanges(changes=changes[start : start + _CHANGES_AT_ONCE])
 
-    async def _extract(self, container_id: str, start: PutArchiveStart, archive: AsyncIterator[memoryview]) -> None:
+    async def _extract(
+        self,
+        container_id: str,
+        start: PutArchiveStart,
+        archive: AsyncIterator[memoryview],
+        mounts: MemoryMounts,
+        target: PurePosixPath,
+    ) -> None:
         """Extract an archive. One that could reach a tmpfs is stored and checked before anything is written."""
-        mounts = await self._mounts(container_id)
-        target = await mounts.resolve(start.folder)
-        mounts.check(target)
         with ExitStack() as stack:
             if mounts.below(target):
                 stored = stack.enter_context(tempfile.TemporaryFile(dir=self._paths.state_dir, buffering=0))

@@ -44,6 +44,10 @@ class MemoryMounts:
         """Return the tmpfs mounts inside a folder."""
         return sorted(target for target, is_tmpfs in self._is_tmpfs.items() if is_tmpfs and folder in target.parents)
 
+    def is_mounted(self, path: PurePosixPath) -> bool:
+        """Say whether a resolved path is in one of the mounts, and so not among the container's own files."""
+        return any(path.is_relative_to(target) for target in self._is_tmpfs)
+
     def check(self, path: PurePosixPath) -> None:
         """Raise RefusedError if the engine cannot see this resolved path."""
         is_hidden = _OF_EVERY_CONTAINER | self._is_tmpfs

@@ -28,9 +28,12 @@ from swarm_api.node_volumes_pb2 import (
     VolumeCopy,
 )
 from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.states import is_at_rest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
+from swarm_worker.core.events import Step
+from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import system, volumes
 from swarm_worker.errors import CallError
 from swarm_worker.rpc.base import ContainerRpcs
@@ -334,9 +337,9 @@ class VolumeRpcs(ContainerRpcs):
         deadline = time.monotonic() + _EXIT_TIMEOUT_S
         holders = volumes.folder_holders if name.startswith("/") else volumes.holders
         while True:
-            live, found = self._live_containers(), await holders(self._engine, name)
+            live, found = self._active_containers(), await holders(self._engine, name)
             running = [holder.id for holder in found if not holder.is_at_rest or holder.id in live]
-            if not running and self._live_containers() <= live:
+            if not running and self._active_containers() <= live:
                 return
             if running and time.monotonic() > deadline:
                 raise RefusedError(f"Container {short_id(running[0])} runs with the volume {name}; stop it first.")
@@ -344,6 +347,15 @@ class VolumeRpcs(ContainerRpcs):
 
     def _live_containers(self) -> set[str]:
         return {one.container.id for one in self._tasks.records if one.container and not one.ended}
+
+    def _active_containers(self) -> set[str]:
+        """Return the live containers but for stopped ones of `docker run`, which start only when the leader says so."""
+        stopped = filter(_is_stopped, self._tasks.records)
+        return self._live_containers() - {record.container.id for record in stopped if record.container}
+
+
+def _is_stopped(record: TaskRecord) -> bool:
+    return is_at_rest(record.task) and not record.running and record.current_step is not Step.START
 
 
 def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:

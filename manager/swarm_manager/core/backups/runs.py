@@ -19,6 +19,7 @@ from swarm_manager.core.backups.retention import staying_ids
 from swarm_manager.core.data.copies import BLOCKED, place_of
 from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.data.volume_work import Work, why_held
+from swarm_manager.core.orchestrate.given_files import has_released_data
 from swarm_manager.core.rehearsal import (
     REHEARSAL,
     is_rehearsal,
@@ -70,10 +71,11 @@ def obstacles(view: View, covered: Covered) -> Iterator[str]:
 
 
 def tasks_with(view: View, name: str, node_id: str) -> list[Task]:
-    """Return the tasks on a node that have a volume or folder and have not ended."""
+    """Return the tasks on a node that have a volume or folder and have not ended or stopped for work on it."""
     node = view.nodes.get(node_id)
     placed = (task for task in view.tasks_on_node(node_id).values() if is_live(task) and is_assigned(task))
-    return sorted((task for task in placed if node and name in local_data(task, node)), key=lambda task: task.id)
+    holders = (task for task in placed if node and name in local_data(task, node))
+    return sorted((task for task in holders if not has_released_data(view, task)), key=lambda task: task.id)
 
 
 def begin(series: BackupSeries, policy: BackupPolicy, service: str, run_id: str, now_s: int) -> None:

@@ -3,7 +3,7 @@
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest, TaskCommand
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import RunStatus, Task
 from swarm_api.spec.backups import commands_of
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.privileges import privileges
@@ -71,6 +71,8 @@ def takes_commands(view: View, task: Task) -> bool:
     """Say whether the task runs, and has no privilege that its service has dropped: commands come with the new spec."""
     service = view.services.get(task.service_id)
     if service is None or not task.status.state == task.desired_state == TASK_STATE_RUNNING:
+        return False
+    if task.status.container.run.phase == RunStatus.PHASE_EXITED:  # a stopped container keeps its task
         return False
     policy, roots = policy_of(view.cluster, name_of(service))
     return set(privileges(task.spec, policy, roots)) <= set(privileges(service.spec.task, policy, roots))

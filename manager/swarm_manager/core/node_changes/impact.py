@@ -10,7 +10,7 @@ from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.states import is_folder, is_wanted
+from swarm_api.states import is_at_rest, is_folder, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE, RestartPolicy
 
 from swarm_manager.core.data.claims import (
@@ -22,6 +22,7 @@ from swarm_manager.core.data.folders import holds_slots, recorded_nodes
 from swarm_manager.core.data.volumes import records_of
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.given_files import RECREATE, is_irreplaceable
 from swarm_manager.core.orchestrate.reconciler import restart_policy
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -159,6 +160,9 @@ def _outages(view: View, after: View, changes: NodeChanges, evicted: Mapping[str
         if is_on_every_node(service.spec):
             if not any(_admits(node, service) for node in after.nodes.values() if not after.node_is_gone(node.id)):
                 reasons |= {task.id: "No other node is suitable." for task in tasks}
+        elif any(is_irreplaceable(view, task) for task in tasks):
+            why = f"Only its node has the files that were copied into a container; to move it, {RECREATE}."
+            reasons |= {task.id: why for task in tasks if not is_at_rest(service) or changes[task.node_id] is None}
         elif restart_policy(service).condition == RestartPolicy.CONDITION_NONE and not is_job(service.spec):
             reasons |= {task.id: "Its restart policy is none." for task in tasks if changes[task.node_id] is None}
             replaced += [task for task in tasks if task.id not in reasons]

@@ -6,13 +6,14 @@ from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import RunStatus, Service, Task, TaskStatus
 from swarm_api.spec.networks import shared_service
 from swarm_api.standalone_pb2 import ClusterContainer
-from swarm_api.states import is_at_rest, is_standalone, was_given_files
+from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.access.container_names import docker_name
 from swarm_manager.core.data.folders import folder_copies
 from swarm_manager.core.data.volumes import nodes_with_data
-from swarm_manager.core.orchestrate.standalone import is_away, needs_another_node, task_of
+from swarm_manager.core.orchestrate.given_files import RECREATE, is_irreplaceable
+from swarm_manager.core.orchestrate.standalone import is_away, needs_another_node, task_of, why_suspended
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -95,9 +96,14 @@ def obstacle(view: View, service: Service, task: Task) -> str:
         return ""
     if is_away(view, task) and not is_settled(service, task):
         reason = f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
-        if was_given_files(run):
+        if is_irreplaceable(view, task):
             reason += ". Only that node has the files that were copied into it; to run it elsewhere, recreate it"
         return reason
+    if not is_at_rest(service) and (cause := why_suspended(view, service, task)):
+        return (
+            f"it does not run while {cause}, and starts as soon as it can. Files that were copied into a container "
+            f"keep it on that node; to run it elsewhere, {RECREATE}."
+        )
     return service.planning_error or ("" if _awaits_new_partner(view, task) else task.status.err)
 
 

@@ -7,7 +7,7 @@ from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constr
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.platforms import can_run
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import has_left, is_rebooting, was_given_files
+from swarm_api.states import has_left, is_rebooting
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.found_data import lacks_data
+from swarm_manager.core.orchestrate.given_files import is_irreplaceable
 from swarm_manager.core.orchestrate.parted_tasks import may_be_parted, networks_to_join, own_networks
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.releases import held_spec
@@ -88,7 +89,7 @@ class NodeRules:
         if node.status.state == NodeState.NODE_STATE_DOWN:
             if has_left(node) or has_lost_volume(view, task, node):  # the machine returns as another node, if at all
                 return Stay.LOST
-            if was_given_files(task.status.container.run):  # elsewhere it would run without its settings
+            if is_irreplaceable(view, task):
                 return Stay.MAY_STAY
             waits = (is_rebooting(node) or is_held(node)) and not has_lost_partner(view, task)
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST

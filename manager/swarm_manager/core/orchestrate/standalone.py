@@ -8,13 +8,16 @@ Theory of operation
     The task is replaced only if its restart policy wants it to run and its node cannot have it, if its volumes move,
     or if a user starts a container that its node has lost.  Without a restart policy, a drain stops it.
 
+    A container that was given files is never replaced (`given_files`).  It is *suspended* instead: its task's run is
+    stopped while its service's is not.  When the cause is over, the service gets the next run.
+
     A node that is down holds up no request.  It carries out a stop or a removal when it returns.  A start gets a
     stand-in (`outages`), so it happens on another node, or on this one if that returns before another one fits.
 """
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
-from swarm_api.objects_pb2 import ContainerStatus, RunStatus, Service, Task, Volume
-from swarm_api.states import has_ended, is_at_rest
+from swarm_api.objects_pb2 import ContainerStatus, RunStatus, Service, Task, Volume, WantedRun
+from swarm_api.states import has_ended, has_left, is_at_rest, is_wanted
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ORPHANED,
@@ -30,10 +33,14 @@ from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.data.folders import recorded_nodes
 from swarm_manager.core.data.inherited_mounts import kept_for
 from swarm_manager.core.data.mounts import bound_paths
+from swarm_manager.core.data.volumes import expected_data, has_lost_volume, must_release_volume, nodes_blocked_for
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.found_data import lacks_data
+from swarm_manager.core.orchestrate.given_files import is_irreplaceable, is_lost_for_good
 from swarm_manager.core.orchestrate.healing import finish_replacement, heal
 from swarm_manager.core.orchestrate.reap import reap_service, reap_slot
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.orchestrate.task_template import task_template
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -54,7 +61,39 @@ def is_over(service: Service, task: Task) -> bool:
     """Say whether the run that the service asks for has ended for good, or could not begin."""
     if not service.run.number or task.run.number != service.run.number:
         return False
-    return has_ended(task.status.container.run, service.run.number) if is_live(task) else not _is_kept_running(service)
+    if not is_live(task):
+        return is_lost_for_good(task) or not _is_kept_running(service)
+    return has_ended(task.status.container.run, service.run.number) and not _is_suspended(service, task)
+
+
+def why_suspended(view: View, service: Service, task: Task) -> str:
+    """Return why a container that cannot be replaced must not run now; empty if it may, or can be replaced."""
+    node = view.nodes.get(task.node_id)
+    if node is None or not (is_live(task) and is_wanted(task)):
+        return ""
+    partner = view.tasks.get(task.shares_network_of)
+    partner_service = partner and view.services.get(partner.service_id)
+    if partner and partner_service and why_suspended(view, partner_service, partner):
+        return "the container whose network it shares has to wait"
+    if not is_irreplaceable(view, task):
+        return ""
+    if must_release_volume(view, task, node):
+        return "work on its data is under way"
+    if lacks_data(task) or any(node.id in node_ids for _, node_ids in nodes_blocked_for(view, task)):
+        return f"its node {view.name_of_node(node.id)} does not find its data"
+    if not _is_kept_running(service):
+        return ""
+    if has_lost_partner(view, task):
+        return "the container whose network it shared is gone"
+    if is_drained(view, task):
+        return f"its node {view.name_of_node(node.id)} is drained"
+    if not NodeRules(service).keep_task(node, task):
+        return f"its node {view.name_of_node(node.id)} no longer meets its constraints"
+    return ""
+
+
+def _is_suspended(service: Service, task: Task) -> bool:
+    return task.run.stopped and task.run.number == service.run.number and not is_at_rest(service)
 
 
 def is_drained(view: View, task: Task) -> bool:
@@ -70,7 +109,7 @@ def is_away(view: View, task: Task) -> bool:
 
 def needs_another_node(view: View, service: Service, task: Task) -> bool:
     """Say whether a node that is down, and not expected back, has yet to create or start the container."""
-    if service.run.stopped or not is_away(view, task):
+    if service.run.stopped or not is_away(view, task) or is_irreplaceable(view, task):
         return False
     if task.status.container.run.number and task.node_id in view.nodes and _writes_unrecorded_folder(view, service):
         return False
@@ -90,7 +129,7 @@ def _is_kept_running(service: Service) -> bool:
 
 def keep_container(txn: PlanningTransaction, service: Service) -> None:
     """Take the next step for the service of a standalone container."""
-    service = _note_end(txn, service)
+    service = _resume(txn, _note_end(txn, service))
     if not service.pending_delete:
         service = allocate_service(txn, service)
     if service.pending_delete or is_at_rest(service):
@@ -122,9 +161,26 @@ def _note_end(txn: PlanningTransaction, service: Service) -> Service:
     return ended
 
 
+def _resume(txn: PlanningTransaction, service: Service) -> Service:
+    task = task_of(txn, service)
+    if task is None or not (is_live(task) and is_wanted(task) and _is_suspended(service, task)):
+        return service
+    if why_suspended(txn, service, task):
+        return service
+    resumed = copy_of(service)
+    resumed.run.CopyFrom(WantedRun(number=service.run.number + 1))
+    txn.put(SERVICE.number, resumed)
+    return resumed
+
+
 def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
     changed = copy_of(task)
     changed.run.CopyFrom(service.run)
+    if why_suspended(txn, service, task):
+        changed.run.stopped |= bool(service.run.number)
+        del changed.data[:]  # a restore gives them another identity, and the node forgets what it has found
+    elif is_at_rest(task) and not task.data and _stays_with_files(txn, task):
+        changed.data.extend(expected_data(txn, task))
     if service.run.stopped and is_away(txn, task):
         _defer_stop(txn, changed.status.container)
     if task.spec_version != service.spec_version and not service.pending_delete:
@@ -137,6 +193,12 @@ def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
         for attachment in changed.networks:
             if is_assigned(task) and attachment not in task.networks:
                 allocate_gateways(txn, attachment.network_id, {task.node_id})
+
+
+def _stays_with_files(view: View, task: Task) -> bool:
+    """Say whether the task can be suspended, for files of its own or of the container whose network it shares."""
+    partner = view.tasks.get(task.shares_network_of, task)
+    return task.node_id in view.nodes and (is_irreplaceable(view, task) or is_irreplaceable(view, partner))
 
 
 def _defer_stop(txn: PlanningTransaction, status: ContainerStatus) -> None:
@@ -172,8 +234,10 @@ def _keep_task(reconciler: ServiceReconciler) -> None:
     slot, rules = reconciler.slot(_SLOT), NodeRules(service)
     if service.run.stopped:
         _withdraw_stand_in(reconciler, slot)
-    task = slot.newest()
-    if task is None:
+    task, last = slot.newest(), task_of(txn, service)
+    if kept := next((other for other in (*slot.wanted(), last) if other and is_irreplaceable(txn, other)), None):
+        _keep_for_life(reconciler, slot, kept)
+    elif task is None:
         reconciler.create(slot)
     elif not is_live(task) and task.run.number < service.run.number:
         reconciler.create(slot, replaces=reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN))
@@ -185,6 +249,23 @@ def _keep_task(reconciler: ServiceReconciler) -> None:
         reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
     finish_replacement(reconciler, slot)
     reap_slot(reconciler, slot)
+
+
+def _keep_for_life(reconciler: ServiceReconciler, slot: Slot, task: Task) -> None:
+    """Give the task no successor, and end it if it can never run again."""
+    txn = reconciler.txn
+    for other in slot.wanted():
+        if other.id != task.id:  # it was made before the node reported the files
+            reconciler.set_desired(slot, other, TASK_STATE_SHUTDOWN)
+    if not is_live(task):
+        return
+    node = txn.nodes.get(task.node_id)
+    if node is None or has_left(node):
+        reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
+    elif has_lost_volume(txn, task, node) or not is_wanted(task):
+        given_up = reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
+        if is_away(txn, task):  # else a request to stop it would wait for the node
+            reconciler.set_observed(slot, given_up, TASK_STATE_ORPHANED, "it was given up while its node was down")
 
 
 def _leave_lost_node(reconciler: ServiceReconciler, slot: Slot, task: Task) -> None:

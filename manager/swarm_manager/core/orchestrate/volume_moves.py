@@ -30,6 +30,7 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.orchestrate.given_files import is_irreplaceable
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
@@ -78,10 +79,13 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
     source, target = view.nodes[move.source_node_id], view.nodes[move.target_node_id]
     users = list(next_tasks(view, volumes, source))
     running = {task.service_id for task in writers(view, volumes)}
+    irreplaceable = {task.service_id for task in writers(view, volumes) if is_irreplaceable(view, task)}
     for service, task in users:
         mounted = local_volumes(task, source)
         if is_on_every_node(service.spec) or mounted != local_volumes(task, target):
             yield service, "has a volume of its own on each node"
+        elif service.id in irreplaceable:
+            yield service, "would lose files that were copied into a container; remove it first, and create it again"
         elif is_job(service.spec) and service.id in running:
             yield service, "is a job that is running; wait for its end"
         elif others := [name for name in mounted if name not in names and _is_on(view, name, source)]:
