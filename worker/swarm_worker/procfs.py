@@ -30,11 +30,6 @@ def _stat_fields(pid: int) -> list[bytes]:
     return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()  # its name may have any bytes
 
 
-def command_line(pid: int) -> list[str]:
-    """Return the words with which a process was started."""
-    return Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")[:-1]
-
-
 def runs_replaced_code(pid: int) -> bool:
     """Say whether the program of a process, or one of its libraries, has been replaced or removed since it began."""
     if Path(f"/proc/{pid}/exe").readlink().name.endswith(" (deleted)"):
@@ -43,15 +38,31 @@ def runs_replaced_code(pid: int) -> bool:
     return bool(re.search(rb"\.so\b[^/\n]* \(deleted\)$", mappings, re.MULTILINE))
 
 
-def childless_members(group: int) -> set[int]:
-    """Return the processes of a group that have no child in it, not even one that they have yet to reap."""
-    parents = {}
+def children_by_parent() -> dict[int, list[int]]:
+    """Return the children of each process that has any, also those that it has yet to reap."""
+    children: dict[int, list[int]] = {}
     for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal()):
         with suppress(OSError):
-            _, parent, its_group, *_ = _stat_fields(pid)
-            if int(its_group) == group:
-                parents[pid] = int(parent)
-    return set(parents) - set(parents.values())
+            children.setdefault(int(_stat_fields(pid)[1]), []).append(pid)
+    return children
+
+
+def has_ended(pid: int) -> bool:
+    """Say whether a process is gone, or only waits to be reaped."""
+    with suppress(OSError):
+        return stat(pid).state in "ZX"
+    return True
+
+
+def ignored_signals(pid: int) -> set[int]:
+    """Return the numbers of the standard signals that a process ignores."""
+    mask = int(_stat_fields(pid)[30])
+    return {number for number in range(1, 32) if mask >> (number - 1) & 1}
+
+
+def error_output(pid: int) -> Path:
+    """Return the name of the file, pipe or terminal that a process writes its errors to."""
+    return Path(f"/proc/{pid}/fd/2").readlink()
 
 
 def has_tcp_listener(pid: int) -> bool:

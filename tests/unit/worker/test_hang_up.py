@@ -1,26 +1,109 @@
-"""Commands whose users are gone end, and no other process does."""
+"""A command whose user is gone ends, and no other process notices more than after its natural end on a plain engine.
 
-import asyncio
+There, process 1 gets no orphan, and no line of a script runs before the line above it has finished.
+"""
+
+import json
+import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+from swarm_worker import procfs
+from swarm_worker.core.backup_commands import with_end_mark
+from swarm_worker.rpc import held_processes
 from swarm_worker.rpc.hang_up import hang_up, mark
 
+# Stands in for the engine and for process 1. It prints the command's pid, then how it ended and what it left.
+_PROCESS_ONE = """
+import ctypes, json, os, subprocess, sys
 
-@pytest.mark.parametrize(
-    ("trap", "suffix", "ended_by"),
-    [("true", "", signal.SIGHUP), ("trap '' HUP", "", signal.SIGKILL), ("true", "0", 0)],
-    ids=["hung up", "ignores that", "a later process with its number"],
-)
-async def test_how_a_command_ends(tmp_path: Path, trap: str, suffix: str, ended_by: int) -> None:
-    command = ("env", "--default-signal=HUP", "sh", "-c", f"{trap}; echo on; read line; true")
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, start_new_session=True)
-    await process.stdout.readline()
-    file = mark(tmp_path, process.pid)
-    file = file.rename(f"{file}{suffix}")
-    await hang_up(file, grace_s=0)
-    process.stdin.close()
-    assert await process.wait() == -ended_by
+PR_SET_CHILD_SUBREAPER = 36
+assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
+pipe = subprocess.PIPE
+command = subprocess.Popen(["env", "--default-signal", *sys.argv[1:]], stdin=pipe, stdout=pipe, start_new_session=True)
+command.stdout.readline()
+print(command.pid, flush=True)
+code, orphans = command.wait(), []
+try:
+    while pid := os.waitpid(-1, os.WNOHANG)[0]:
+        orphans.append("dead")
+    orphans.append("running")
+except ChildProcessError:
+    pass
+print(json.dumps([code, orphans]))
+"""
+_HANGS = "sh -c 'echo begun; exec sleep 100'"
+_SCRIPTS = [
+    _HANGS,
+    f"{_HANGS} | cat | cat",
+    f"({_HANGS}; : > next) | cat",
+    f"sleep 100 & {_HANGS}",
+    f"{_HANGS} & wait",
+    f"while :; do {_HANGS}; : > next; done",
+    f"timeout 100 {_HANGS}",
+    f"setsid -w {_HANGS}",
+    f"set -m; {_HANGS} | cat",
+]
+
+
+def start(command: list[str], folder: Path) -> tuple[subprocess.Popen[str], Path]:
+    """Return process 1, and the file of its command."""
+    words = [sys.executable, "-S", "-c", _PROCESS_ONE, *command]
+    process_one = subprocess.Popen(words, stdout=subprocess.PIPE, text=True, cwd=folder)
+    return process_one, mark(folder, int(process_one.stdout.readline()))
+
+
+async def ended(command: list[str], folder: Path, grace_s: float = 60) -> tuple[int, list[str]]:
+    """Hang the command up, and return its exit code and its orphans."""
+    process_one, file = start(command, folder)
+    await hang_up(file, grace_s)
     assert not file.exists()
+    return json.loads(process_one.communicate(timeout=60)[0])
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("script", _SCRIPTS)
+async def test_a_script_leaves_no_orphan_and_does_not_go_on(tmp_path: Path, shell: str, script: str) -> None:
+    code, orphans = await ended([shell, "-c", f"{script}; : > next"], tmp_path)
+    assert orphans == []
+    assert not (tmp_path / "next").exists()
+    assert code == -signal.SIGHUP
+
+
+async def test_a_dump_that_ignores_the_signal_is_killed_without_orphans(tmp_path: Path) -> None:
+    dump = with_end_mark(["sh", "-c", f"trap '' HUP; {_HANGS} | cat; : > next"], "end")
+    code, orphans = await ended(dump, tmp_path, grace_s=0.1)
+    assert orphans == []
+    assert not (tmp_path / "next").exists()
+    assert code == -signal.SIGKILL
+
+
+async def test_a_script_may_clean_up(tmp_path: Path) -> None:
+    script = f"trap 'touch cleaned; exit 3' HUP; {_HANGS}; : > next"
+    assert await ended(["sh", "-c", script], tmp_path) == [3, []]
+    assert (tmp_path / "cleaned").exists()
+
+
+@pytest.mark.parametrize("detach", ["nohup", "setsid"])
+async def test_what_was_started_to_outlive_the_command_runs_on(tmp_path: Path, detach: str) -> None:
+    daemon = f"{detach} sh -c 'echo $$ > pid; echo begun; exec sleep 100' 2> log"
+    _, orphans = await ended(["sh", "-c", f"{daemon} & wait"], tmp_path)
+    os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
+    assert orphans == ["running"]
+
+
+async def test_where_nothing_can_be_held_children_still_end_first(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(held_processes, "_ptrace", lambda *_: False)
+    _, orphans = await ended(["sh", "-c", f"{_HANGS} | cat && :"], tmp_path)
+    assert orphans == []
+
+
+async def test_a_later_process_with_the_commands_number_is_left_alone(tmp_path: Path) -> None:
+    process_one, file = start(["sh", "-c", "echo begun; exec sleep 100"], tmp_path)
+    await hang_up(file.rename(f"{file}0"), grace_s=0)
+    assert not procfs.has_ended(int(file.stem))
+    os.kill(int(file.stem), signal.SIGTERM)
+    assert json.loads(process_one.communicate(timeout=60)[0]) == [-signal.SIGTERM, []]

@@ -11,7 +11,6 @@ _SCRIPT_OPTION = re.compile(r"-[a-zA-Z]*c[a-zA-Z]*")
 _PIPE = re.compile(r"(?<![|>\\])\|(?!\|)")
 _QUOTED = r"""'[^']*'|"(?:\\.|[^"\\])*\""""
 _RUNS_SCRIPT = rf"(?:^|[\s/;&|(])(?:su|runuser|{'|'.join(_SHELLS)})\s[^|;&'\"]*?(?<=\s){_SCRIPT_OPTION.pattern}\s+"
-_RUNS_DUMP = 'trap : HUP; (exec "$@") </dev/null || exit;'
 _SETS_PIPEFAIL = "set -o pipefail; "
 _BASH_AS_DASH = ("bash", "+B", "-O", "xpg_echo")  # no {a,b}, and `echo` reads backslashes
 
@@ -65,16 +64,10 @@ def has_inner_pipe(command: Sequence[str]) -> bool:
 def with_end_mark(command: Sequence[str], mark: str) -> list[str]:
     """Return a command that prints `mark` after this one has succeeded, and then lasts until its own input ends.
 
-    The engine drops no output of a process that still runs.  The trap keeps the shell there when it is hung up, so
-    that a command which ignores that can still be found and killed.
+    The engine drops no output of a process that still runs.
     """
-    script = f"{_RUNS_DUMP} printf %s {mark}; read -r _; exit 0"
+    script = f'(exec "$@") </dev/null || exit; printf %s {mark}; read -r _; exit 0'
     return ["sh", "-c", script, "sh", *command]
-
-
-def is_dump(command: Sequence[str]) -> bool:
-    """Say whether `with_end_mark` has made this command."""
-    return _script(command).startswith(_RUNS_DUMP)
 
 
 def _script(arguments: Sequence[str]) -> str:

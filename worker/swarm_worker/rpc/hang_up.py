@@ -1,25 +1,32 @@
-"""Ends the commands whose users are gone, which Docker would let run forever.
+"""Ends the commands whose users are gone, which Docker would let run forever: those of exec, hooks, dumps and loads.
 
-While a command has a user, an empty file names its process.  So it can be ended without the engine, which forgets its
-commands when it restarts, and by the next worker if this one dies.
+Theory of operation
+    While a command has a user, an empty file names its process.  So it can be ended without the engine, which forgets
+    its commands when it restarts, and by the next worker if this one dies.
+
+    An orphan goes to the container's process 1.  If that is PostgreSQL, it takes the orphan's death by a signal for a
+    crash of its own.  So a process gets its signal only after it has reaped its children.  Meanwhile it is held
+    (`held_processes`), or a script would go on to its next line as if the last one had finished.
 """
 
 import asyncio
 import contextlib
 import os
 import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from swarm_worker import procfs
-from swarm_worker.core.backup_commands import is_dump
+from swarm_worker.rpc.held_processes import HeldProcesses
 
 GRACE_S = 10.0
-_ROUNDS = 30  # for each signal; a script with a loop always has a new child
-_ROUND_S = 0.1
+_MIN_PAUSE_S, _MAX_PAUSE_S = 0.005, 0.5
 
 
 def mark(folder: Path, pid: int) -> Path:
-    """The new file for a process that leads a group, as each command of the engine does; OSError if it has ended."""
+    """The new file for the first process of a command; OSError if it has ended."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = folder / _name(pid)
     file.touch()
@@ -27,48 +34,82 @@ def mark(folder: Path, pid: int) -> Path:
 
 
 async def hang_up(file: Path, grace_s: float = GRACE_S) -> None:
-    """End a marked command as when its terminal is closed; one that ignores that is killed after `grace_s`."""
-    for number in (signal.SIGHUP, signal.SIGKILL):
-        await _unwind_dump(file, number)
-    if _signal(file, signal.SIGHUP):
-        await asyncio.sleep(grace_s)
-        _signal(file, signal.SIGKILL)
+    """End a marked command as when its terminal is closed; what ignores that is killed after `grace_s`."""
+    given_up = threading.Event()
+    tracer = ThreadPoolExecutor(1, "hang-up")  # the end of its thread releases whatever is still held
+    try:
+        await asyncio.wrap_future(tracer.submit(_Ending(file).run, grace_s, given_up))
+    finally:
+        given_up.set()
+        tracer.shutdown(wait=False)
     await asyncio.to_thread(file.unlink, missing_ok=True)
 
 
-async def _unwind_dump(file: Path, number: int) -> None:
-    """Signal each process of a dump only after it has reaped its children.
+class _Ending:
+    """Ends the processes of one command, from the youngest to the first."""
 
-    An orphan goes to the container's process 1. If that is PostgreSQL, it takes the orphan's death for a crash, and
-    drops all of its clients. Other commands are not ended this way, as a script may go on to its next line meanwhile.
-    """
-    leader = int(file.stem)
-    signalled = {leader}  # it ends after its child
-    for _ in range(_ROUNDS):
-        if not _is_running_dump(file):
+    def __init__(self, file: Path) -> None:
+        self._file, self._first = file, int(file.stem)
+        self._held = HeldProcesses()
+        self._signal = signal.SIGHUP
+        self._signalled: set[int] = set()
+        self._offered: set[int] = set()  # zombies whose parents have had their turn to reap them
+        self._awaited: dict[int, set[int]] = {}  # of each process that cannot be held, the children that it had first
+
+    def run(self, grace_s: float, given_up: threading.Event) -> None:
+        """Return when the first process has ended."""
+        deadline, pause_s = time.monotonic() + grace_s, _MIN_PAUSE_S
+        while self._is_running() and not given_up.is_set():
+            if self._signal == signal.SIGHUP and self._signalled and time.monotonic() > deadline:
+                self._signal, self._signalled = signal.SIGKILL, set()
+            progress = len(self._signalled) + len(self._offered)
+            settled = self._held.settled()  # before the look at their children: a running process may get more
+            self._advance(self._first, settled, procfs.children_by_parent())
+            has_advanced = len(self._signalled) + len(self._offered) > progress
+            pause_s = _MIN_PAUSE_S if has_advanced else min(2 * pause_s, _MAX_PAUSE_S)
+            given_up.wait(pause_s)
+
+    def _is_running(self) -> bool:
+        with contextlib.suppress(OSError):
+            return _name(self._first) == self._file.name and not procfs.has_ended(self._first)
+        return False
+
+    def _advance(self, pid: int, settled: set[int], children_of: dict[int, list[int]]) -> None:
+        """Take the next step for a process and those below it. One that has its signal may clean up in peace."""
+        if pid in self._signalled:
             return
-        for pid in await asyncio.to_thread(procfs.childless_members, leader) - signalled:
-            signalled.add(pid)
-            with contextlib.suppress(OSError):
-                os.kill(pid, number)
-        await asyncio.sleep(_ROUND_S)
+        self._held.hold(pid)
+        children = {child for child in children_of.get(pid, ()) if not self._is_left_alone(child, pid)}
+        if pid in self._held.refused:  # a script with a loop always has a new child
+            children &= self._awaited.setdefault(pid, children)
+        living = {child for child in children if not procfs.has_ended(child)}
+        for child in living:
+            self._advance(child, settled, children_of)
+        if living or pid not in settled:
+            return
+        if children - self._offered:
+            self._held.settled()  # a parent cannot reap a child whose end this thread has yet to notice
+            self._held.let_reap(pid, children)
+            self._offered |= children
+            return
+        with contextlib.suppress(OSError):
+            os.kill(pid, self._signal)
+            os.kill(pid, signal.SIGCONT)  # it may be a suspended job
+        self._held.release(pid)
+        self._signalled.add(pid)
 
-
-def _is_running_dump(file: Path) -> bool:
-    pid = int(file.stem)
-    with contextlib.suppress(OSError):
-        return _name(pid) == file.name and is_dump(procfs.command_line(pid))
-    return False
-
-
-def _signal(file: Path, number: int) -> bool:
-    """Signal the command's group; False if the command has ended."""
-    pid = int(file.stem)
-    with contextlib.suppress(OSError):
-        if _name(pid) == file.name:
-            os.killpg(pid, number)
-            return True
-    return False
+    def _is_left_alone(self, pid: int, parent: int) -> bool:
+        """Say whether a process was started to outlive the command, as a daemon or with `nohup ... &`."""
+        with contextlib.suppress(OSError):
+            if procfs.has_ended(pid):
+                return False
+            if os.getsid(pid) != os.getsid(parent):  # `su` begins a session too, but passes its output on
+                return procfs.error_output(pid) != procfs.error_output(parent)
+            ignored, is_killing = procfs.ignored_signals(pid), self._signal == signal.SIGKILL
+            if os.getpgid(pid) != os.getpgid(parent) and signal.SIGHUP in ignored:  # a job of an interactive shell
+                return True
+            return not is_killing and {signal.SIGHUP, signal.SIGINT} <= ignored  # a script's `&` ignores SIGINT
+        return False
 
 
 def _name(pid: int) -> str:
