@@ -13,7 +13,7 @@ from swarm_manager.core.access.container_names import docker_name
 from swarm_manager.core.data.folders import folder_copies
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.orchestrate.given_files import RECREATE, is_irreplaceable
-from swarm_manager.core.orchestrate.standalone import is_away, needs_another_node, task_of, why_suspended
+from swarm_manager.core.orchestrate.standalone import is_away, is_suspended, needs_another_node, task_of, why_suspended
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -75,7 +75,11 @@ def is_settled(service: Service, task: Task) -> bool:
     run = task.status.container.run
     if service.pending_delete or not is_live(task):
         return service.run.stopped and not service.pending_delete
-    if run.spec_version != service.spec_version.index or run.number != service.run.number:
+    if (
+        run.spec_version != service.spec_version.index
+        or run.number != service.run.number
+        or is_suspended(service, task)
+    ):
         return False
     return not is_at_rest(service) or run.phase in (RunStatus.PHASE_CREATED, RunStatus.PHASE_EXITED)
 
@@ -99,7 +103,7 @@ def obstacle(view: View, service: Service, task: Task) -> str:
         if is_irreplaceable(view, task):
             reason += ". Only that node has the files that were copied into it; to run it elsewhere, recreate it"
         return reason
-    if not is_at_rest(service) and (cause := why_suspended(view, service, task)):
+    if is_suspended(service, task) and (cause := why_suspended(view, service, task)):
         return (
             f"it does not run while {cause}, and starts as soon as it can. Files that were copied into a container "
             f"keep it on that node; to run it elsewhere, {RECREATE}."

@@ -63,7 +63,7 @@ def is_over(service: Service, task: Task) -> bool:
         return False
     if not is_live(task):
         return is_lost_for_good(task) or not _is_kept_running(service)
-    return has_ended(task.status.container.run, service.run.number) and not _is_suspended(service, task)
+    return has_ended(task.status.container.run, service.run.number) and not is_suspended(service, task)
 
 
 def why_suspended(view: View, service: Service, task: Task) -> str:
@@ -92,7 +92,8 @@ def why_suspended(view: View, service: Service, task: Task) -> str:
     return ""
 
 
-def _is_suspended(service: Service, task: Task) -> bool:
+def is_suspended(service: Service, task: Task) -> bool:
+    """Say whether the leader has stopped a container that its user wants to run."""
     return task.run.stopped and task.run.number == service.run.number and not is_at_rest(service)
 
 
@@ -163,7 +164,7 @@ def _note_end(txn: PlanningTransaction, service: Service) -> Service:
 
 def _resume(txn: PlanningTransaction, service: Service) -> Service:
     task = task_of(txn, service)
-    if task is None or not (is_live(task) and is_wanted(task) and _is_suspended(service, task)):
+    if task is None or not (is_live(task) and is_wanted(task) and is_suspended(service, task)):
         return service
     if why_suspended(txn, service, task):
         return service

@@ -12,6 +12,7 @@ from swarm_api.types_pb2 import (
 )
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.node_changes.impact import impact
+from swarm_manager.core.orchestrate.container_states import obstacle
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 from swarm_manager.rpc.status import StatusError
@@ -99,6 +100,13 @@ async def test_it_rests_for_a_restore_and_is_as_before_afterwards(api, nodes, po
     assert await nodes.status() == status
     assert task_ids(nodes) == [first.id]
     assert [data.id for data in nodes.task().data] == ["restored"]
+
+
+async def test_a_report_of_its_data_that_is_yet_to_be_judged_fails_no_request(api, nodes):
+    task = await given_files(nodes, "CONDITION_ANY", "data")
+    task.status.data.add(name="data", id="new")
+    view = api.store.snapshot
+    assert obstacle(view, view.services[task.service_id], task) == ""
 
 
 async def test_its_volume_is_not_moved(api, nodes):
