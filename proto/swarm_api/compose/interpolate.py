@@ -239,7 +239,7 @@ def _type_at(position: Position) -> str | None:
     return _TYPES.get(tuple(words))
 
 
-def _boolean(text: str) -> bool:
+def boolean_of(text: str) -> bool:
     """The schema allows any text in place of a boolean. An empty one, as an unset variable gives, is false."""
     try:
         return _SPELLINGS[text.strip().lower() or "false"]
@@ -251,7 +251,7 @@ def _cast(text: str, position: Position) -> Any:
     """Quotes and variables make text; where the format wants a number or a boolean, it becomes one."""
     kind = _type_at(position)
     if kind == "boolean":
-        return _boolean(text)
+        return boolean_of(text)
     if kind == "integer" and re.fullmatch(r"[-+]?\d{1,20}", text):
         return int(text)
     if kind == "number" and re.fullmatch(r"[-+]?\d+(\.\d*)?", text):

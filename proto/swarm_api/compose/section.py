@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
-from swarm_api.compose.interpolate import path_text
+from swarm_api.compose.interpolate import boolean_of, path_text
 from swarm_api.compose.reader import Document, Position
 
 _Result = TypeVar("_Result")
@@ -61,7 +61,9 @@ def _integer(value: Any) -> int:
 
 
 def _switch(value: Any) -> bool:
-    if value and value != 1:  # the words for true and false have become booleans by now
+    if isinstance(value, str):  # quotes and variables make text
+        return boolean_of(value)
+    if value and value != 1:
         raise ValueError(f"{value!r:.60} is neither true nor false")
     return bool(value)
 

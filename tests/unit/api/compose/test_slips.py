@@ -7,7 +7,8 @@ import yaml
 from swarm_api.compose import ComposeError, _own_keys, convert_mounts
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
-from swarm_api.compose.section import Section
+from swarm_api.compose.reader import Document
+from swarm_api.compose.section import Section, Warnings
 from swarm_api.routing._guards import GUARDS
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.syntax.routes import OPTION_NAMES, parse_route
@@ -183,6 +184,13 @@ def test_an_ordinary_form_means_the_same(converted, place, written, meant):
     conversion = converted(place % written)
     assert conversion.request.services == converted(place % meant).request.services
     assert conversion.warnings == []
+
+
+@pytest.mark.parametrize(("text", "meant"), [("true", True), ("Yes", True), ("off", False), ("", False)])
+def test_any_switch_takes_its_words_as_text(text, meant):
+    section = Section({"x-novel": text}, (), Warnings(Document("compose.yaml", {})))
+    assert section.switch("x-novel") is meant
+    assert section.warnings.problems == []
 
 
 def test_never_recreates_no_replica(converted):
