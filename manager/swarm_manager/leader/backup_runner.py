@@ -67,7 +67,7 @@ class BackupRunner:
                 turns = backups_to_run(self.store.snapshot, jobs.keys(), chores.running)
                 jobs = {key: jobs.get(key) or new_job(series) for key, series in turns.items()}
                 backups.keep({key: job.run for key, job in jobs.items()})
-                chores.keep(upkeep.jobs(chores.running))
+                chores.keep(upkeep.jobs(chores.running, turns.values()))
                 view, now_s = self.store.snapshot, self.wall_s()
                 copies = covered_copies(view) if _has_backups(view) else []
                 pause_s = min(_pauses_s(copies, now_s))

@@ -17,6 +17,7 @@ from swarm_manager.core.backups.checks import (
     series_plan,
 )
 from swarm_manager.core.backups.state_copies import lagging_target
+from swarm_manager.core.backups.turns import Group, may_check
 from swarm_manager.core.data.volume_work import is_restoring
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import ManagerError
@@ -39,13 +40,16 @@ class RepositoryUpkeep:
     term: int
     _pruned_s: dict[str, float] = field(default_factory=dict)
 
-    def jobs(self, running: Collection[str]) -> dict[str, Job]:
-        """Return the jobs that should run, by the ids of their series."""
+    def jobs(self, running: Collection[str], backups: Collection[Group] = ()) -> dict[str, Job]:
+        """Return the jobs that should run beside these backups, by the ids of their series."""
         everything = self.store.snapshot.backup_series.values()
-        going_on = [series for series in everything if series.id in running]
+        chosen = [series.id for series in everything if series.id in running]
         waiting = [series for series in everything if series.id not in running and self._is_due(series)]
         waiting.sort(key=lambda series: series.check.ended_s)  # else retries on a dead target take every turn
-        return {series.id: partial(self._look_after, series.id) for series in (going_on + waiting)[:_AT_ONCE]}
+        for series in waiting:
+            if len(chosen) < _AT_ONCE and may_check(self.store.snapshot, series.id, backups, chosen):
+                chosen.append(series.id)
+        return {series_id: partial(self._look_after, series_id) for series_id in chosen}
 
     def _is_due(self, series: BackupSeries) -> bool:
         targets = checked_targets(self.store.snapshot, series)

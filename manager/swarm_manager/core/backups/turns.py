@@ -1,17 +1,24 @@
-"""Which of the backups that were asked for run now. Several do, so that one that hangs holds up no other."""
+"""Which of the backups that were asked for run now. Several do, so that one that hangs holds up no other.
 
-from collections.abc import Collection, Sequence
+A target has one limit of connections, as some SFTP servers take only ten. Backups and checks share what is left after
+the copy of the state and the images, which have one job each, and so never wait behind a dump that hangs.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import BackupPolicy
 
+from swarm_manager.core.backups.checks import checked_targets
 from swarm_manager.core.backups.moments import job_id
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.state.snapshot import View
 
-# Both count for each target, so that a target that hangs holds up no backup to another.
-_AT_ONCE = 8  # each may run restic on the leader
+# All count for each target, so that a target that hangs holds up no backup to another.
+CONNECTIONS = 8  # runs of restic; restores and admins need some more
+_SHARED = CONNECTIONS - 2
 _AT_ONCE_ON_A_NODE = 3
 
 Group = Sequence[BackupSeries]
@@ -26,9 +33,33 @@ def backups_to_run(view: View, running: Collection[str], locked: Collection[str]
     # A dump goes first, as its task would take a while to be ready after a stop.
     for group in sorted(asked.values(), key=lambda group: (group[0].run.asked_s, _stops(group))):
         must_wait = any(series.id in locked or _awaits_reading(view, series) for series in group)
-        if not must_wait and _has_room(group, chosen.values()):
+        if must_wait or not _has_room_on_node(group, chosen.values()):
+            continue
+        if _fits(_connections(view, [group], ()), _connections(view, chosen.values(), locked)):
             chosen[job_id(group[0])] = group
     return chosen
+
+
+def may_check(view: View, series_id: str, backups: Iterable[Group], checked: Iterable[str]) -> bool:
+    """Say whether the series' targets have a connection left beside these backups, and the checks of these series."""
+    return _fits(_connections(view, (), [series_id]), _connections(view, backups, checked))
+
+
+def _connections(view: View, backups: Iterable[Group], checked: Iterable[str]) -> Counter[str]:
+    """Count what these backups and checks need at most, by the target's id."""
+    needed: Counter[str] = Counter()
+    for group in backups:
+        ids = [target.id for series in group if (target := target_of(view, series.run.policy))]
+        is_in_one_pause = any(series.run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE for series in group)
+        needed.update(ids if is_in_one_pause else set(ids))
+    for series in filter(None, map(view.backup_series.get, checked)):
+        needed.update(target.id for target in checked_targets(view, series))
+    return needed
+
+
+def _fits(needed: Counter[str], used: Counter[str]) -> bool:
+    """Say whether a job may begin. One that needs more than there are runs alone."""
+    return all(not used[key] or used[key] + count <= _SHARED for key, count in needed.items())
 
 
 def _awaits_reading(view: View, series: BackupSeries) -> bool:
@@ -37,14 +68,11 @@ def _awaits_reading(view: View, series: BackupSeries) -> bool:
     return target is not None and target.is_unread and not target.state.error
 
 
-def _has_room(group: Group, others: Collection[Group]) -> bool:
+def _has_room_on_node(group: Group, others: Collection[Group]) -> bool:
     target = group[0].run.policy.target
     on_node = [other for other in others if other[0].spec.node_id == group[0].spec.node_id]
-    return (
-        sum(other[0].run.policy.target == target for other in others) < _AT_ONCE
-        and sum(other[0].run.policy.target == target for other in on_node) < _AT_ONCE_ON_A_NODE
-        and not any(_disturbs(group, other) or _disturbs(other, group) for other in on_node)
-    )
+    is_full = sum(other[0].run.policy.target == target for other in on_node) >= _AT_ONCE_ON_A_NODE
+    return not is_full and not any(_disturbs(group, other) or _disturbs(other, group) for other in on_node)
 
 
 def _disturbs(group: Group, other: Group) -> bool:

@@ -1,0 +1,1 @@
+"""Targets and nodes that fail, and what must survive that."""
