@@ -115,6 +115,7 @@ class RepositoryCheck(_message.Message):
     READ_S_FIELD_NUMBER: _builtins.int
     READS_FIELD_NUMBER: _builtins.int
     BAD_DATA_IN_FIELD_NUMBER: _builtins.int
+    PROVEN_INDEX_FIELD_NUMBER: _builtins.int
     ended_s: _builtins.int
     """0: there was none yet"""
     error: _builtins.str
@@ -129,6 +130,8 @@ class RepositoryCheck(_message.Message):
     """when a check last read data"""
     reads: _builtins.int
     """how many have; it chooses the next part"""
+    proven_index: _builtins.int
+    """equals `index` if there is evidence of that; 0.4 took any failed read for it"""
     @_builtins.property
     def bad_data_in(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the ids of the targets in which stored bytes have changed"""
@@ -144,10 +147,11 @@ class RepositoryCheck(_message.Message):
         read_s: _builtins.int = ...,
         reads: _builtins.int = ...,
         bad_data_in: _abc.Iterable[_builtins.str] | None = ...,
+        proven_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bad_data_in", b"bad_data_in", "ended_s", b"ended_s", "error", b"error", "index", b"index", "is_incomplete", b"is_incomplete", "read_s", b"read_s", "reads", b"reads", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bad_data_in", b"bad_data_in", "ended_s", b"ended_s", "error", b"error", "index", b"index", "is_incomplete", b"is_incomplete", "proven_index", b"proven_index", "read_s", b"read_s", "reads", b"reads", "snapshot_id", b"snapshot_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -79,6 +79,9 @@ async def check_repository(target: BackupTarget, path: str, plan: CheckPlan) -> 
         listed = await _listed(target, path)
         if listed is None or not plan.snapshot_ids <= listed:
             await require_target(target)
+            # The target may have been away for just that moment.
+            if (again := await _listed(target, path)) is not None:
+                listed = again.union(listed or ())
         if listed is None:
             return Inspection(plan.snapshot_ids, is_repaired=plan.repair)
         return await inspect(opened(target, path, _CHECK_PATIENCE_S), listed, plan)

@@ -1,6 +1,10 @@
-"""Finds the snapshots of a restic repository that cannot be restored, and deletes them on request."""
+"""Finds the snapshots of a restic repository that cannot be restored, and deletes them on request.
 
-from collections.abc import Awaitable, Collection
+Any failure but `Cause.DAMAGED` ends the inspection, and nothing is deleted on the word of a single look.
+"""
+
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import Restic
@@ -17,15 +21,16 @@ async def inspect(restic: Restic, listed: frozenset[str], plan: CheckPlan) -> In
         lost |= await _incomplete(restic, sorted(suspects))
         if plan.repair:
             await _delete(restic, lost & listed)
+            listed -= lost
             has_gaps = False
     has_bad_data = plan.has_bad_data
     if plan.part and not has_gaps:
-        has_bad_data = not await _passes(_check(restic, f"--read-data-subset={plan.part}"))
+        has_bad_data = await _fails_twice(partial(_check, restic, f"--read-data-subset={plan.part}"))
     # With gaps restic's check fails anyway, and so says nothing of the other snapshots' data.
     if has_bad_data or (has_gaps and plan.part == ALL_DATA):
         lost |= plan.damaged
         for snapshot_id in suspects - lost - plan.judged:
-            if not await _passes(restic.read_through(snapshot_id)):
+            if await _fails_twice(partial(restic.read_through, snapshot_id)):
                 lost |= {snapshot_id}
                 has_bad_data = True
     if not plan.repair:
@@ -56,13 +61,23 @@ async def _incomplete(restic: Restic, ids: list[str]) -> set[str]:
 
 
 async def _delete(restic: Restic, ids: Collection[str]) -> None:
+    """Delete snapshots that a second look finds damaged, too. A share that is away for a moment seems to lack files."""
     await restic.unlock()
+    await restic.run("rebuild-index")
+    for snapshot_id in sorted(ids):
+        if not await _incomplete(restic, [snapshot_id]) and await _passes(restic.read_through(snapshot_id)):
+            raise ResticError(Cause.READ_FAILED, f"snapshot {snapshot_id} seemed damaged, and is whole")
     await restic.forget(ids)
     await restic.run("prune", "--quiet", "--max-unused=0")  # a new backup would reuse bad data that stayed
 
 
 async def _check(restic: Restic, *options: str) -> None:
     await restic.run("check", "--no-lock", *options)
+
+
+async def _fails_twice(read: Callable[[], Awaitable[object]]) -> bool:
+    """Say whether data are bad. This is remembered, so bytes that changed on their way once must not count."""
+    return not await _passes(read()) and not await _passes(read())
 
 
 async def _passes(command: Awaitable[object]) -> bool:

@@ -33,6 +33,8 @@ from swarm_manager.store.managers import cluster_of
 _READ_AT_ONCE = 4
 _MAX_FOUND = 5  # in each repository
 _MAX_UNACCOUNTED = 100
+#: Reading again would not help. After any other failure the target stays unread, so that no backup is missed.
+_LASTING = (Cause.DAMAGED, Cause.NO_SNAPSHOT, Cause.WRONG_PASSWORD)
 _UNRECORDED = "It was found in the target, and the lost cluster left no record of how it went."
 
 
@@ -59,6 +61,7 @@ class _Reading:
     term: int
     target: BackupTarget
     unaccounted: list[str] = field(default_factory=list)
+    obstacle: str = ""  # why a repository has to be read again
 
     async def run(self) -> None:
         try:
@@ -72,6 +75,9 @@ class _Reading:
         async with asyncio.TaskGroup() as group:
             for series in self.store.snapshot.backup_series.values():
                 group.create_task(self._find_newer(series, turns))
+        if self.obstacle:
+            await commit(self.store, self.term, partial(self._fail, self.obstacle))
+            return
         await asyncio.to_thread(self._find_repositories)
         await commit(self.store, self.term, partial(self._finish, latest))
 
@@ -86,7 +92,7 @@ class _Reading:
                 if head.taken_at.ToNanoseconds() > cluster.restoration.taken_at.ToNanoseconds():
                     return await asyncio.to_thread(codec.load, state)
             except (ResticError, BackupFileError, codec.SnapshotError) as error:
-                if isinstance(error, ResticError) and error.cause is Cause.UNREACHABLE:
+                if isinstance(error, ResticError) and error.cause not in _LASTING:
                     raise
                 self._note_unread("The latest copy of the state", error)
         return self.store.snapshot
@@ -103,8 +109,10 @@ class _Reading:
                 newer = _after_records(series, await restic.snapshots())
                 found = [await self._record_of(series, restic, snapshot) for snapshot in newer[-_MAX_FOUND:]]
         except ResticError as error:
-            if error.cause is not Cause.NO_REPOSITORY:
+            if error.cause in _LASTING:
                 self._note_unread(f"The repository of {name_of(series)}", error)
+            elif error.cause is not Cause.NO_REPOSITORY:
+                self.obstacle = f"The repository {series.spec.repository} could not be read. {error}"
             return
 
         def add(current: BackupSeries) -> None:

@@ -1,9 +1,14 @@
-"""Turns what restic prints when it fails into a sentence.  Its exit code does not tell: 0.14 has only one."""
+"""Turns what restic prints when it fails into a sentence.  Its exit code does not tell: 0.14 has only one.
+
+Only evidence is damage: a wrong hash, a failed decryption, a missing or short object.  restic also says "contains
+errors" and "damaged" when a server is busy, so its own verdict is ignored, and a run with a failed read proves nothing.
+"""
 
 import enum
 import re
 
 _MAX_DETAIL_LENGTH = 300
+_LAST_CHARACTERS = 16 * 1024  # of the messages, in which the cause is looked for
 
 
 class Cause(enum.Enum):
@@ -28,6 +33,7 @@ class Cause(enum.Enum):
     NO_REPOSITORY = "The target has no such repository", "check its address; a folder must be shared by all nodes"
     NO_SNAPSHOT = "The backup is no longer in the target", "choose another one"
     DAMAGED = "The backup is damaged in the target", "choose another one, and run 'restic check --read-data'"
+    READ_FAILED = "The target failed to answer a read", "try again later, and check the target if this lasts"
     OTHER_PLACE = (
         "The target is not the one that was added",
         "mount it or put its files back; if it is lost, run 'swarm-cli backup-target rm --force' and add it again",
@@ -54,9 +60,21 @@ _SIGNS = {
     Cause.EXISTS: r"already (exists|initialized)",
     Cause.NO_REPOSITORY: r"unable to open config file.*(not exist|no such file)|repository does not exist",
     Cause.NO_SNAPSHOT: r"no matching ID",
-    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|Load\(<data/|hash does"
-    r"|decrypting blob|blob \S+ not found|LoadIndex returned errors",
 }
+_EVIDENCE = re.compile(
+    r"invalid data returned|invalid hash|wrong data returned|hash does not match|pack ID does not match"
+    r"|unexpected pack id|ciphertext (verification failed|too short)|nonce is invalid|de(crypt|compress)ing blob"
+    r"|not found in (repo|index|the index)|blob \S+ not found|packs from index missing|config file has zero size"
+    r"|pack \w+: (does not exist|unexpected file size)"
+    # An "unexpected EOF" is not among these: a cut connection gives it, too.
+    r"|<(data|index|snapshot|lock)/.*(no such file|(key|file) does not exist|too.short|range is not satisfiable)",
+    re.IGNORECASE,
+)
+_FAILED_READ = re.compile(r"^(?:Load|List|Stat)\((?:<\w+/(\w{8}))?.*\) (?:returned error|failed).*", re.MULTILINE)
+_SHORT_PACK = re.compile(r"^pack (\w{8})\w*: unexpected file size", re.MULTILINE)
+#: restic goes on without what these lines name, and succeeds.
+_SKIPPED = re.compile(r'^(?:could not load snapshot|Ignoring "|removing invalid index).*', re.MULTILINE)
+_READS_PACKS = re.compile(r"^(adding|reindexing) pack file", re.MULTILINE)
 #: Paths and addresses have the names of volumes and buckets, in which any sign may occur.
 _LOCATION = re.compile(r"^(local|s3|sftp):\S.*| /[^:]*|(?<!\S)[^\s/]*/[^\s/]*/\S*")
 
@@ -73,10 +91,36 @@ class ResticError(Exception):
 
 def explained(printed: str, otherwise: Cause, detail: str) -> ResticError:
     """Return the error that restic's messages show, or else one with this cause."""
-    lines = printed.strip().splitlines()
+    lines = printed[-_LAST_CHARACTERS:].strip().splitlines()
     for cause, sign in _SIGNS.items():
         for line in reversed(lines):
             if re.search(sign, _LOCATION.sub("", line), re.IGNORECASE):
                 return ResticError(cause, line)
+    if failed_read := _failed_read(printed):
+        return ResticError(Cause.READ_FAILED, failed_read)
+    if evidence := next(filter(_is_evidence, reversed(lines)), ""):
+        return ResticError(Cause.DAMAGED, evidence)
     fatal = [line for line in lines if line.startswith("Fatal: ")]
     return ResticError(otherwise, next(iter(fatal + lines), detail))
+
+
+def require_complete(printed: str) -> None:
+    """Raise ResticError if a run that succeeded has left out something that it could not read."""
+    for line in _SKIPPED.findall(printed):
+        is_gone = "no matching ID" in line or re.search(r"no such file|(key|file) does not exist", line)
+        if not (is_gone or _is_evidence(line)):
+            raise explained(line, Cause.READ_FAILED, line)
+    # A pack that cannot be read is left out of a new index without a word.
+    if _READS_PACKS.search(printed) and (line := _failed_read(printed)):
+        raise explained(line, Cause.READ_FAILED, line)
+
+
+def _failed_read(printed: str) -> str:
+    """Return the first message on a read that failed for another reason than damage, or an empty text."""
+    short_packs = set(_SHORT_PACK.findall(printed))
+    reads = (found[0] for found in _FAILED_READ.finditer(printed) if found[1] not in short_packs)
+    return next((line for line in reads if not _is_evidence(line)), "")
+
+
+def _is_evidence(line: str) -> bool:
+    return bool(_EVIDENCE.search(_LOCATION.sub("", line)))

@@ -24,7 +24,6 @@ T = TypeVar("T")
 PIPE_BYTES = 1024 * 1024
 _UNLOCK_TIMEOUT_S = 3.0
 _READING = frozenset({"cat", "check", "dump", "list", "ls", "restore", "snapshots", "stats"})
-_MESSAGE_BYTES = 16 * 1024
 _IDLE_TRAFFIC_BYTES = 128 * 1024  # more than locks and failing requests cause while a caller waits
 _OOM_SCORE = "500"  # when memory runs out, a backup gives way to services; it would inherit the daemon's protection
 
@@ -67,7 +66,7 @@ class Process:
                 if (await asyncio.wait({result}, timeout=self._patience_s))[0]:
                     return result.result()
                 if self.passed_bytes == before and self._traffic_bytes() - traffic_before < _IDLE_TRAFFIC_BYTES:
-                    raise explained(self._printed(), Cause.UNREACHABLE, f"no answer for {self._patience_s:.0f} s")
+                    raise explained(self.printed(), Cause.UNREACHABLE, f"no answer for {self._patience_s:.0f} s")
         finally:
             result.cancel()
 
@@ -81,6 +80,10 @@ class Process:
         self._output.close()
         self._output = file
         self.passed_bytes = 0
+
+    def printed(self) -> str:
+        """Return restic's warnings and errors so far."""
+        return self._messages.read_bytes().decode(errors="replace")
 
     def end(self) -> None:
         """End restic and the work on its streams.  An interrupt lets it remove its lock.  Blocks."""
@@ -109,10 +112,7 @@ class Process:
     def _failure(self) -> ResticError:
         if (code := self._child.wait()) < 0:
             return ResticError(Cause.KILLED, f"signal {-code}")
-        return explained(self._printed(), Cause.OTHER, f"exit code {code}")
-
-    def _printed(self) -> str:
-        return self._messages.read_bytes()[-_MESSAGE_BYTES:].decode(errors="replace")
+        return explained(self.printed(), Cause.OTHER, f"exit code {code}")
 
 
 @asynccontextmanager

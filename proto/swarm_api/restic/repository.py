@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarm_api.node_backups_pb2 import ResticRepository, StoredSnapshot
 from swarm_api.restic.access import memory_file
-from swarm_api.restic.errors import Cause, ResticError
+from swarm_api.restic.errors import Cause, ResticError, require_complete
 from swarm_api.restic.process import Process, running
 
 PATIENCE_S = 300.0
@@ -32,9 +32,11 @@ class Restic:
         self._patience_s = patience_s
 
     async def run(self, *arguments: str) -> bytes:
-        """Return the output of any command."""
+        """Return the output of any command.  One that has passed over what it could not read has failed."""
         async with self._running(*arguments) as process:
-            return await process.finish()
+            output = await process.finish()
+            require_complete(process.printed())
+            return output
 
     async def exists(self) -> bool:
         """Say whether the repository is there; ResticError if the password does not open it."""

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.restic.access import invocation
-from swarm_api.restic.errors import Cause, ResticError, explained
+from swarm_api.restic.errors import Cause, ResticError, explained, require_complete
 
 from tests.snapshots import needs_restic
 
@@ -41,6 +41,59 @@ from tests.snapshots import needs_restic
 )
 def test_the_cause_is_named(printed: str, cause: Cause) -> None:
     assert explained(printed, Cause.OTHER, "").cause is cause
+
+
+RETRY = "Load(<data/009a82dc69>, 100121, 0) returned error, retrying after 552ms: "
+VERDICT = "\nFatal: repository contains errors"
+
+
+@pytest.mark.parametrize(
+    "printed",
+    [
+        RETRY + "Please reduce your request rate.",
+        RETRY + "429 Too Many Requests",
+        RETRY + "ReadFull: unexpected EOF",
+        RETRY + 'sftp: "Failure" (SSH_FX_FAILURE)',
+        RETRY + "read /no such file/data/00/009a: input/output error",
+        RETRY + "The specified bucket does not exist.",
+        "pack 009a82dc contains 1 errors: [partial download error: readFull: unexpected EOF]",
+        "The repository index is damaged and must be repaired.",
+        RETRY + "504 Gateway Timeout\n" + "error: id 12ab not found in repository\n" * 1000,
+    ],
+    ids=lambda printed: printed[-40:],
+)
+def test_a_failed_read_is_no_damage(printed: str) -> None:
+    assert explained(printed + VERDICT, Cause.OTHER, "").cause is not Cause.DAMAGED
+
+
+@pytest.mark.parametrize(
+    "printed",
+    [
+        "Pack ID does not match, want e1cf571b, got 4057ac67",
+        "  decrypting blob d2f6cf2d failed: nonce is invalid",
+        "error: error loading index 12ab: LoadRaw(<index/12ab>): invalid data returned",
+        "pack 009a82dc6964: does not exist",
+        RETRY + "The specified key does not exist.",
+        RETRY + "open /b/data/00/009a: no such file or directory",
+        "pack 009a82dc6964: unexpected file size: got 100, expected 100121\n" + RETRY + "unexpected EOF",
+    ],
+)
+def test_evidence_is_damage(printed: str) -> None:
+    assert explained(printed + VERDICT, Cause.OTHER, "").cause is Cause.DAMAGED
+
+
+@pytest.mark.parametrize(
+    "printed",
+    [
+        "could not load snapshot 9f1e3b7e: read /b/snapshots/9f1e: input/output error",
+        'Ignoring "4530": failed to load snapshot 45303967: Access Denied.',
+        "removing invalid index 12ab: unexpected EOF",
+        "adding pack file to index 009a82dc6964\n" + RETRY + "504 Gateway Timeout",
+    ],
+)
+def test_a_run_that_passed_over_a_failed_read_has_failed(printed: str) -> None:
+    with pytest.raises(ResticError):
+        require_complete(printed)
 
 
 @needs_restic

@@ -232,7 +232,9 @@ def test_removing_one_target_neither_clears_nor_repairs_the_damage_in_another(sh
     swarm("backups", "run", "--target", "offsite")
     shop.leader.cancel()
     now_s = int(time.time())
-    merge(shop, check={"index": 9, "ended_s": now_s, "error": "It is damaged.", "bad_data_in": ["t1"]})
+    merge(
+        shop, check={"index": 9, "proven_index": 9, "ended_s": now_s, "error": "It is damaged.", "bad_data_in": ["t1"]}
+    )
     assert swarm("backup-target", "rm", "--force", "nas").code == 0
     once_repaired = BackupTarget(id="t1", wanted_check={"index": 5, "asked_s": now_s, "repair": True})
     plan = series_plan(shop.series, once_repaired, now_s)

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import random
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -161,6 +162,23 @@ def test_a_node_is_lost_at_each_step_and_returns(cluster: ServedCluster, swarm: 
         on_loop(cluster.core.connect, getattr(nodes.volume().move, f"{lost}_node_id"))
         on_loop(cluster.core.run)
         nodes.ends_on(target)
+
+
+def test_calls_that_fail_at_random_cost_no_data(swarm: Run, nodes: Nodes) -> None:
+    chance = random.Random(1)
+    codes = [grpc.StatusCode[name] for name in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL", "FAILED_PRECONDITION")]
+
+    def fail() -> None:
+        raise StatusError(chance.choice(codes), "Input/output error.")
+
+    homes = ["n2"]
+    for _ in range(12):
+        nodes.steps, nodes.at_step = itertools.count(), dict.fromkeys(chance.sample(range(2 * STEPS), 4), fail)
+        assert not move(swarm, "n3" if homes[-1] == "n2" else "n2")
+        nodes.lead_until(lambda: not is_moving(nodes.volume()))
+        homes.append(nodes.volume().data[0].node_id)
+        nodes.ends_on(homes[-1])
+    assert {before == after for before, after in itertools.pairwise(homes)} == {True, False}  # some failed, some moved
 
 
 @pytest.mark.parametrize("code", [grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.UNAVAILABLE])

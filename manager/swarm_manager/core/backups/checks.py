@@ -4,7 +4,7 @@ A check follows each backup and precedes each deletion. It proves that the recor
 has all their files. Once a day it also reads a part of the data, each time the next one.
 
 A check deletes nothing. Backups that cannot be restored move to `BackupSeries.lost`, and the check keeps failing until
-they are whole again or an admin gives them up.
+they are whole again or an admin gives them up. A check that meets an obstacle changes no record, and is soon repeated.
 """
 
 from collections.abc import Iterable, Mapping
@@ -74,7 +74,7 @@ def is_check_due(series: BackupSeries, targets: Iterable[BackupTarget], now_s: i
         was_updated = check.index < target.state.wanted_index
         if is_wanted(check, target, series.since_s) or (check.error and was_updated):
             return True
-    pause_s = _RETRY_S if check.is_incomplete else _INTERVAL_S
+    pause_s = _RETRY_S if check.is_incomplete or _is_unproven(check) else _INTERVAL_S
     return not check.ended_s <= now_s < check.ended_s + pause_s
 
 
@@ -113,7 +113,7 @@ def note_check(
     check: RepositoryCheck, view: View, found: Mapping[str, Inspection], now_s: int, recorded: Iterable[str]
 ) -> None:
     """Store the result of a check that began at `view`. `found` is by target; `recorded` snapshots must be there."""
-    needed = frozenset(recorded)
+    needed, was_unproven = frozenset(recorded), _is_unproven(check)
     errors = (_error(name_of(view.backup_targets[key]), inspection, needed) for key, inspection in found.items())
     check.error = next(filter(None, errors), "")[:MAX_PROBLEM_LENGTH]
     check.ended_s = now_s
@@ -121,6 +121,8 @@ def note_check(
     check.is_incomplete = any(inspection.obstacle for inspection in found.values())
     unknown = [key for key in check.bad_data_in if key in found and found[key].obstacle]
     check.bad_data_in[:] = unknown + [key for key, inspection in found.items() if inspection.has_bad_data]
+    stays_unproven = was_unproven and bool(unknown)
+    check.proven_index = check.index if check.bad_data_in and not stays_unproven else 0
 
 
 def note_reading(check: RepositoryCheck, plans: Iterable[CheckPlan]) -> None:
@@ -143,10 +145,15 @@ def _plan(check: RepositoryCheck, target: BackupTarget, parts: int, now_s: int, 
     if is_wanted(check, target, since_s):
         return CheckPlan(part=ALL_DATA, repair=target.wanted_check.repair)
     if target.id in check.bad_data_in:
-        return CheckPlan(has_bad_data=True)
+        return CheckPlan(part=ALL_DATA) if _is_unproven(check) else CheckPlan(has_bad_data=True)
     if check.read_s // _INTERVAL_S == now_s // _INTERVAL_S:
         return CheckPlan()
     return CheckPlan(part=f"{check.reads % parts + 1}/{parts}")
+
+
+def _is_unproven(check: RepositoryCheck) -> bool:
+    """Say whether the finding of changed bytes is one of 0.4, which may have met a mere obstacle."""
+    return bool(check.bad_data_in) and check.proven_index != check.index
 
 
 def _sort_records(series: BackupSeries, target_id: str, found: Inspection) -> None:
