@@ -1,10 +1,10 @@
-"""Backups and checks share a target's connections, and leave some for the state and the images."""
+"""Backups and checks share a target's connections, and leave some for the state, the images and the tests."""
 
 import random
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_manager.core.backups.turns import CONNECTIONS, backups_to_run
+from swarm_manager.core.backups.turns import backups_to_run
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.repository_upkeep import RepositoryUpkeep
 
@@ -34,6 +34,6 @@ def test_each_target_has_one_limit_and_all_work_gets_done():
             series.check.snapshot_id, series.check.ended_s = series.id, NOW_S
         series.ClearField("run")
         store.put(series)
-    assert most == {"a": CONNECTIONS - 2, "b": CONNECTIONS - 2}
+    assert most == {"a": 5, "b": 5}
     assert not backups_to_run(store.snapshot, (), ())
     assert not upkeep.jobs(())

@@ -1,7 +1,7 @@
 """Which of the backups that were asked for run now. Several do, so that one that hangs holds up no other.
 
 A target has one limit of connections, as some SFTP servers take only ten. Backups and checks share what is left after
-the copy of the state and the images, which have one job each, and so never wait behind a dump that hangs.
+the copy of the state, the images and the test restores, which so never wait behind a dump that hangs.
 """
 
 from collections import Counter
@@ -17,8 +17,9 @@ from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.state.snapshot import View
 
 # All count for each target, so that a target that hangs holds up no backup to another.
-CONNECTIONS = 8  # runs of restic; restores and admins need some more
-_SHARED = CONNECTIONS - 2
+_CONNECTIONS = 10  # runs of restic; a restore waits for none of them
+_RESERVED = 1 + 1 + 3  # the most that the state, the images and the tests take
+_SHARED = _CONNECTIONS - _RESERVED
 _AT_ONCE_ON_A_NODE = 3
 
 Group = Sequence[BackupSeries]
