@@ -41,7 +41,7 @@ class RepositoryUpkeep:
     _pruned_s: dict[str, float] = field(default_factory=dict)
 
     def jobs(self, running: Collection[str], backups: Collection[Group] = ()) -> dict[str, Job]:
-        """Return the jobs that should run beside these backups, by the ids of their series."""
+        """Return the jobs that should run next to these backups, by the ids of their series."""
         everything = self.store.snapshot.backup_series.values()
         chosen = [series.id for series in everything if series.id in running]
         waiting = [series for series in everything if series.id not in running and self._is_due(series)]

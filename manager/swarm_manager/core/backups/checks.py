@@ -152,7 +152,7 @@ def _plan(check: RepositoryCheck, target: BackupTarget, parts: int, now_s: int, 
 
 
 def _is_unproven(check: RepositoryCheck) -> bool:
-    """Say whether the finding of changed bytes is one of 0.4, which may have met a mere obstacle."""
+    """Say whether the finding of changed bytes is one of 0.4, which may have met only an obstacle."""
     return bool(check.bad_data_in) and check.proven_index != check.index
 
 

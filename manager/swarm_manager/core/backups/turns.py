@@ -42,7 +42,7 @@ def backups_to_run(view: View, running: Collection[str], locked: Collection[str]
 
 
 def may_check(view: View, series_id: str, backups: Iterable[Group], checked: Iterable[str]) -> bool:
-    """Say whether the series' targets have a connection left beside these backups, and the checks of these series."""
+    """Say whether the series' targets have a connection left next to these backups, and the checks of these series."""
     return _fits(_connections(view, (), [series_id]), _connections(view, backups, checked))
 
 
