@@ -28,6 +28,9 @@ HARMLESS: set[str] = {
     "Standalone.default_network",  # only the manager sets it
     "BackupPolicy.never_tested",  # the previous release has no default tests
     "UpdateConfig.only_pauses",  # it never does more than pause
+    "RestoreBackupsRequest.together",  # it does so anyway
+    "RestoreBackupsRequest.last_good",  # likewise
+    "RestoreBackupsRequest.as_in_0_3",  # it treats those clients as before
 }
 
 
