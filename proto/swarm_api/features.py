@@ -16,6 +16,7 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 #: This release's new requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "UpdateConfig.listen_timeout": "A listen timeout",
+    "Mount.bind_any_node": "Saying whether a folder holds its tasks",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
 }
 

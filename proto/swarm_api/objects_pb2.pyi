@@ -789,6 +789,7 @@ class ContainerStatus(_message.Message):
     RUN_FIELD_NUMBER: _builtins.int
     IMAGE_PORT_FIELD_NUMBER: _builtins.int
     SOCKETS_FIELD_NUMBER: _builtins.int
+    WRITTEN_BINDS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -817,6 +818,10 @@ class ContainerStatus(_message.Message):
     def sockets(self) -> Global___Sockets:
         """from its first report as running; not of jobs and standalone containers"""
 
+    @_builtins.property
+    def written_binds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the targets of its binds in which files have changed since it was created"""
+
     def __init__(
         self,
         *,
@@ -832,10 +837,11 @@ class ContainerStatus(_message.Message):
         run: Global___RunStatus | None = ...,
         image_port: Global___ImagePort | None = ...,
         sockets: Global___Sockets | None = ...,
+        written_binds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "written_binds", b"written_binds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1121,6 +1127,7 @@ class Task(_message.Message):
     PROOF_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
     FALLS_BACK_FIELD_NUMBER: _builtins.int
+    JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -1208,6 +1215,10 @@ class Task(_message.Message):
     def fallback(self) -> Global___Fallback:
         """unset: its slot keeps this task's release even if the update fails"""
 
+    @_builtins.property
+    def judged_binds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of `ContainerStatus.written_binds` that the leader has acted on"""
+
     def __init__(
         self,
         *,
@@ -1246,10 +1257,11 @@ class Task(_message.Message):
         proof: Global___Proof | None = ...,
         fallback: Global___Fallback | None = ...,
         falls_back: _builtins.bool = ...,
+        judged_binds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3061,6 +3073,7 @@ class Volume(_message.Message):
         NODE_NAME_FIELD_NUMBER: _builtins.int
         PATH_KIND_FIELD_NUMBER: _builtins.int
         ONLY_FOUND_FIELD_NUMBER: _builtins.int
+        IS_WRITTEN_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -3071,6 +3084,8 @@ class Volume(_message.Message):
         """of a folder, when it was last seen"""
         only_found: _builtins.bool
         """of a folder: its containers only read it, or write to a file server"""
+        is_written: _builtins.bool
+        """of a folder: a slot has written there, and stays with it"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -3088,10 +3103,11 @@ class Volume(_message.Message):
             node_name: _builtins.str = ...,
             path_kind: _types_pb2.PathKind.ValueType = ...,
             only_found: _builtins.bool = ...,
+            is_written: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3717,6 +3733,7 @@ class Cluster(_message.Message):
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     SERVICES_OF_0_3_UNTIL_FIELD_NUMBER: _builtins.int
+    SERVICES_OF_0_4_UNTIL_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
     ROUTE_CA_FIELD_NUMBER: _builtins.int
@@ -3756,6 +3773,10 @@ class Cluster(_message.Message):
         """Set if 0.5 or a later release raised `version` from 0.3 or less: when the newest service had been created."""
 
     @_builtins.property
+    def services_of_0_4_until(self) -> _timestamp_pb2.Timestamp:
+        """Likewise when it was raised from 0.4 or less."""
+
+    @_builtins.property
     def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
         """Node id -> the public half of its manager's identity key. While the CA is replaced, only these keys make a manager."""
 
@@ -3793,6 +3814,7 @@ class Cluster(_message.Message):
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
         services_of_0_3_until: _timestamp_pb2.Timestamp | None = ...,
+        services_of_0_4_until: _timestamp_pb2.Timestamp | None = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
         route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
@@ -3801,9 +3823,9 @@ class Cluster(_message.Message):
         log_drain: _log_drain_pb2.LogDrain | None = ...,
         rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_3_until", b"services_of_0_3_until", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_3_until", b"services_of_0_3_until", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_3_until", b"services_of_0_3_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_3_until", b"services_of_0_3_until", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

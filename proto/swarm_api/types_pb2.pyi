@@ -823,6 +823,7 @@ class Mount(_message.Message):
     BIND_CREATE_ON_ONLY_NODE_FIELD_NUMBER: _builtins.int
     TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
     INHERITED_FIELD_NUMBER: _builtins.int
+    BIND_ANY_NODE_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -838,6 +839,10 @@ class Mount(_message.Message):
     """as bind_create_source, but only on the node that a stack's deploy chose, or the cluster's only one"""
     inherited: _builtins.bool
     """Only in a task: an anonymous volume of its slot. It takes the place of a mount without a source at its target."""
+    bind_any_node: _builtins.bool
+    """Of a bind. True: a task may start with any node's files. False or unset: a slot stays where it has written.
+    Unset means true for a service from before 0.5, and for a mount whose backups are turned off.
+    """
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -865,12 +870,15 @@ class Mount(_message.Message):
         bind_create_on_only_node: _builtins.bool = ...,
         tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
         inherited: _builtins.bool = ...,
+        bind_any_node: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__bind_any_node: _TypeAlias = _typing.Literal["bind_any_node"]  # noqa: Y015
+    _WhichOneofArgType__bind_any_node: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__bind_any_node) -> _WhichOneofReturnType__bind_any_node | None: ...
 
 Global___Mount: _TypeAlias = Mount  # noqa: Y015
 

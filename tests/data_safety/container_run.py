@@ -7,13 +7,15 @@ import asyncio
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from posixpath import normpath
 
 from swarm_api.control_pb2 import CreateServiceRequest
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import is_below, with_parents
+from swarm_api.spec.templates import expand_container, values_of
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.standalone_pb2 import (
     CreateContainerRequest,
@@ -21,6 +23,7 @@ from swarm_api.standalone_pb2 import (
     SetContainerRunRequest,
     UpdateContainerRequest,
 )
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import FoundData, RestartPolicy
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.errors import RefusedError
@@ -72,6 +75,22 @@ class FolderHost(Host):
         found.is_empty &= not any(other.startswith(f"{name}/") for other in self.disk)
         return found
 
+    def write(self, process: Process, row: str) -> list[str]:
+        """Put a row into each writable folder of the container, as its node notices. Return their paths."""
+        writable = (mount for mount in process.task.spec.container.mounts if not mount.read_only)
+        mounts = [mount for mount in writable if mount.source not in OF_EACH_MACHINE]
+        for mount in mounts:
+            self.make(mount.source).rows.add(row)
+        if hasattr(process.container, "written_binds") and not is_standalone(process.task):  # 0.4 lacks it
+            targets = frozenset(mount.target for mount in mounts)
+            process.container = replace(process.container, written_binds=targets)
+            self._answers.append(events.VolumesWritten(process.task.id, (), targets))
+        return [mount.source for mount in mounts]
+
+    def _exit(self, process: Process) -> None:
+        self.on_exit(self, process)
+        super()._exit(process)
+
     def _answer(self, call: effects.Effect) -> events.Event:
         match call:
             case effects.Inspect(task_id, container_id):
@@ -82,7 +101,9 @@ class FolderHost(Host):
 
     def _create(self, task: Task) -> events.Container:
         task = copy_of(task)
-        for mount in task.spec.container.mounts:
+        container = task.spec.container
+        container.CopyFrom(expand_container(container, values_of(task, task.node_id, NodeDescription())))
+        for mount in container.mounts:
             mount.source = normpath(mount.source)
             self.make(mount.source)
         process = self.processes[super()._create(task).id]
@@ -93,24 +114,30 @@ class FolderHost(Host):
 class FolderWorld(World):
     def __init__(self) -> None:
         self.written: dict[str, set[str]] = defaultdict(set)
-        self._starts = count()
+        self.writes_at = "start"  # or `exit`, or `never`
+        self._rows = count()
         super().__init__()
 
     def new_host(self, name: str) -> Host:
         host = FolderHost(name, self._check_start)
+        host.on_exit = partial(self._write, "exit")
         host.make("/")
         return host
 
     def _check_start(self, host: FolderHost, process: Process) -> None:
-        row = f"start {next(self._starts)}"
-        process.container, process.is_stopping = replace(process.container, started_at=row), False
+        process.container = replace(process.container, started_at=f"start {next(self._rows)}")
+        process.is_stopping = False
         for mount in process.task.spec.container.mounts:
             path, name = mount.source, process.task.service_annotations.name
             wanted = {row for folder, rows in self.written.items() if is_below(folder, path) for row in rows}
             lacks = f"{name} starts on {host.name} without the files of {path}"
             require(wanted <= host.rows_below(path), "never empty in silence", lacks)
-            if not mount.read_only and path not in OF_EACH_MACHINE:
-                host.make(path).rows.add(row)
+        self._write("start", host, process)
+
+    def _write(self, moment: str, host: FolderHost, process: Process) -> None:
+        if moment == self.writes_at:
+            row = f"row {next(self._rows)}"
+            for path in host.write(process, row):
                 self.written[path].add(row)
 
 

@@ -67,11 +67,12 @@ class Manager:
         self._looked_at = -1
         world.leader_work = self._moves
 
-    def request(self, request: Message) -> Any:
-        """Call the RPC that takes this request."""
+    def request(self, request: Message, method: str = "") -> Any:
+        """Call an RPC, by default the one that is named after this request."""
+        method = method or type(request).__name__.removesuffix("Request")
 
         async def as_admin() -> Any:
-            set_caller(LOCAL_ADMIN, method := type(request).__name__.removesuffix("Request"))
+            set_caller(LOCAL_ADMIN, method)
             servicer = next(servicer for servicer in self._servicers if hasattr(servicer, method))
             return await getattr(servicer, method)(request)
 

@@ -6,7 +6,7 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.releases import Release
 from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_api.standalone_pb2 import CreateContainerRequest, SetContainerRunRequest, UpdateContainerRequest
-from swarm_manager.core.orchestrate import container_folders
+from swarm_manager.core.orchestrate import claims
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import RefusedError
 
@@ -182,13 +182,13 @@ def test_a_start_waits_for_a_folder_that_the_previous_release_did_not_record(run
 
 
 def test_the_records_stay_bounded(run, monkeypatch):
-    monkeypatch.setattr(container_folders, "MAX_UNUSED_FOLDERS", 3)
+    monkeypatch.setattr(claims, "MAX_UNUSED_FOLDERS", 3)
     take(run, "compose-up db /kept")
     for number in range(12):
         take(run, f"run-rm /job{number}; run-rm /kept")
     view = run.world.snapshot
     assert set(map(name_of, view.volumes.values())) == {"/kept", "/job9", "/job10", "/job11"}
-    assert len(view.named(VOLUME, "/kept").data[0].users) == 1 + container_folders.MAX_FORMER_USERS
+    assert len(view.named(VOLUME, "/kept").data[0].users) == 1 + claims.MAX_FORMER_USERS
     take(run, "run-rm /job0")
     assert len(run.world.written["/job0"]) == 2
 

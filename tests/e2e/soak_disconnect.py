@@ -25,7 +25,7 @@ services:
     image: busybox:local
     command: [sh, -c, 'while :; do date +%s >> /times/$$TASK; sleep 0.2; done']
     environment: {{TASK: '{{{{.Task.ID}}}}'}}
-    volumes: [{{type: bind, source: 'FOLDER', target: /times}}]
+    volumes: [{{type: bind, source: 'FOLDER', target: /times, x-any-node: true}}]
     stop_grace_period: 2s
     deploy:
       x-on-disconnect: stop

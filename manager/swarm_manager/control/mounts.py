@@ -25,17 +25,19 @@ from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.folder_places import (
     folder_record,
     folders_out_of_reach,
+    new_paths,
     place_folders,
     ties_out_of_reach,
+    unshared_folders,
 )
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
-from swarm_manager.core.mounts.new_binds import follow_plain_binds, new_paths, unshared_folders
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
+from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
 from swarm_manager.core.state.members import members_of
@@ -123,6 +125,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     _place_services(view, after, [service for service in services if not is_standalone(service)], changes)
     for service in services:
         _untie_excluded(view, service, terms.records)
+        terms.findings.warnings.extend(unkept_folders(after, view.tasks_of_service(service.id).values()))
     names = set(map(name_of, services))
     for record in terms.records.values():
         _store(after, changes, without_services(record, names.intersection(record.left_by)))
@@ -170,8 +173,6 @@ def _place_services(view: View, after: View, services: Sequence[Service], change
         else:
             placed.append(service)
     places = place_folders(view, after, placed, terms.survey, terms.findings)
-    for service in services:
-        follow_plain_binds(view, service, terms, places)
     for path, nodes in places.items():
         terms.records[path] = folder_record(after, path, nodes, changes.now)
 

@@ -32,8 +32,7 @@ from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.mounts.folder_places import folders_to_place
-from swarm_manager.core.mounts.new_binds import new_paths
+from swarm_manager.core.mounts.folder_places import folders_to_place, new_paths
 from swarm_manager.core.mounts.volume_settings import with_new_settings
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
@@ -130,7 +129,7 @@ def _question(view: View, specs: Sequence[ServiceSpec]) -> tuple[InspectMountSou
     for spec in specs:
         require(view, ["create", "update"], SERVICE.noun, spec.annotations.name)
         _refuse_forbidden_binds(view, spec)
-        paths.update(folders_to_place(spec), new_paths(view, spec))
+        paths.update(folders_to_place(spec))
         for mount, _ in with_new_settings(view, spec):
             if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
                 volumes.add(mount.source)

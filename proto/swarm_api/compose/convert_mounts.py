@@ -27,6 +27,7 @@ from swarm_api.syntax.quantities import parse_mode, parse_size
 from swarm_api.types_pb2 import ConfigReference, Mount
 
 _MAX_NESTED = 1000  # mounts of one project
+_ANY_NODE_KEY = "x-any-node"
 _ONE_NODE = (
     "mounts Docker's socket: through it a task sees the containers of one node only, its own. To route requests to "
     "all nodes, use 'x-routes'; the label swarm.docker.socket=true gives a socket with the cluster's view."
@@ -66,7 +67,9 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         elif mount.type == Mount.TYPE_BIND and folder is not None:
             stays = is_pinned and volume.keys.get("read_only") is False
             _mount_from_project(spec, mount, project, carried, place, folder=folder, mounted=mounted, stays=stays)
-        if mount.bind_create_source and not is_pinned:
+        if _ANY_NODE_KEY in volume.keys and not mount.HasField("bind_any_node"):
+            place.warnings.add((*place.position, _ANY_NODE_KEY), "has no effect: this is not a path on the nodes.")
+        if mount.bind_create_source and not (is_pinned or mount.bind_any_node):
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
         for path in (mount.source, mount.volume_driver_opts.get("device", "")):
             section.warnings.attempt(partial(place.parsed, path, project.files.node_path, place.position))
@@ -251,6 +254,10 @@ def _mount(project: Project, names: Names, section: Section) -> Mount:
     if option := bind.take("selinux"):
         section.warnings.add(section.position, f"has the option {option!r} (SELinux), which is not supported yet.")
     mount.bind_create_source = bool(bind.take("create_host_path", has_bind_options))
+    is_stated = _ANY_NODE_KEY in section
+    takes_any_node = section.switch(_ANY_NODE_KEY)
+    if is_stated:
+        mount.bind_any_node = takes_any_node
     mount.volume_no_copy = bool(volume.take("nocopy", False))
     mount.volume_subpath = str(volume.take("subpath", ""))
     mount.volume_labels.update(texts_by_key(volume.take("labels")))

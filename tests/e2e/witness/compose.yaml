@@ -7,7 +7,7 @@ services:
     command: python3 /witness.py
     user: root
     configs: [{source: program, target: /witness.py}]
-    volumes: ["/srv/witness:/witness"]
+    volumes: [{type: bind, source: /srv/witness, target: /witness, bind: {create_host_path: true}, x-any-node: true}]
     ports: ["8080:8000"]
     x-routes: [witness.localhost]
     healthcheck: {test: "busybox wget -qO /dev/null http://127.0.0.1:8000/", interval: 3s, start_period: 1m}

@@ -56,6 +56,7 @@ class Container:
     writes: frozenset[str] = frozenset()  # the names of its writable volumes, and the paths of its writable binds
     interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
+    written_binds: frozenset[str] = frozenset()  # their targets
     since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
@@ -229,10 +230,11 @@ class ActedOn:
 
 @dataclass(frozen=True, slots=True)
 class VolumesWritten:
-    """Anonymous volumes of a task's container have got data."""
+    """Anonymous volumes or binds of a task's container have got data."""
 
     task_id: str
     volumes: tuple[AnonymousVolume, ...]
+    binds: frozenset[str] = frozenset()  # their targets
 
 
 @dataclass(frozen=True, slots=True)

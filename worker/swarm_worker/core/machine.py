@@ -132,6 +132,7 @@ class Machine:
         if needs_leader(record):
             record.unlisted_container_id = status.container.container_id
         record.unready = status.unready
+        record.written_binds = frozenset(status.container.written_binds)
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
         if status.container.HasField("sockets"):  # the saved ports may be older than those that the manager keeps
@@ -217,7 +218,7 @@ class Machine:
                 standalone.take_answer(record, event.step, event.container)
             else:
                 record.container = _newer(record.container, event.container)
-            record.note_volumes(event.container.anonymous_volumes)
+            record.note_volumes(event.container.anonymous_volumes, event.container.written_binds)
         return self._plan([event.task_id])
 
     def _on_data(self, event: events.DataFound) -> list[Effect]:
@@ -332,7 +333,7 @@ class Machine:
         record = self.records.get(event.task_id)
         if record is None:
             return []
-        record.note_volumes(event.volumes)
+        record.note_volumes(event.volumes, event.binds)
         return self._plan([event.task_id])
 
     def _on_hooks_ended(self, event: events.HooksEnded) -> list[Effect]:
@@ -443,7 +444,7 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
             if known.phase is Phase.EXITED:  # its exit event is authoritative
                 container = replace(container, was_stopped=known.was_stopped, interrupted=known.interrupted)
         record.container, record.started = container, True
-        record.note_volumes(container.anonymous_volumes)
+        record.note_volumes(container.anonymous_volumes, container.written_binds)
         if known is not None and known.paused != container.paused:
             record.report()
 

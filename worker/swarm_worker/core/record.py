@@ -80,6 +80,7 @@ class TaskRecord:
     found_data: tuple[FoundData, ...] | None = None  # only while the answer to Identify is handled
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
+    written_binds: frozenset[str] = frozenset()  # their targets
     interrupted: bool = False  # it failed because its engine or machine stopped
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
@@ -164,12 +165,13 @@ class TaskRecord:
         if self.failure is not None and self.failure.step is step:
             self.failure = None
 
-    def note_volumes(self, volumes: tuple[AnonymousVolume, ...]) -> None:
-        """Report what is new about its anonymous volumes. One that has had data is never empty again."""
+    def note_volumes(self, volumes: tuple[AnonymousVolume, ...], written_binds: frozenset[str]) -> None:
+        """Report what is new about its anonymous volumes and binds. One that has had data is never empty again."""
         known = self.anonymous_volumes
         merged = known | {volume.name: volume for volume in volumes if volume.has_data or volume.name not in known}
         self.anonymous_volumes = merged
-        if merged != known:
+        if merged != known or not written_binds <= self.written_binds:
+            self.written_binds |= written_binds
             self.report()
 
     def report(self) -> None:
@@ -186,6 +188,8 @@ class TaskRecord:
         status.data.extend(self.unexpected_data)
         for volume in self.anonymous_volumes.values():
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
+        if self.written_binds:
+            status.container.written_binds.extend(sorted(self.written_binds))
         status.interrupted = self.interrupted
         status.disconnected = self.disconnected
         if self.unlisted_container_id:

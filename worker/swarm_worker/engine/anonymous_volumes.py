@@ -23,6 +23,7 @@ from swarm_api.spec.host_paths import canonical
 
 from swarm_worker.core.events import AnonymousVolume, Container, VolumesWritten
 from swarm_worker.engine.parse import Json
+from swarm_worker.engine.written_binds import Bind, binds_of
 
 _MARK = "written"
 _FILLED = "filled"  # as old as the first look at a standalone container, which precedes any `docker cp`
@@ -116,25 +117,38 @@ def split_by_data(inspected: Json) -> tuple[set[str], set[str]]:
     return kept, {mount["Name"] for mount in _anonymous_mounts(inspected)} - kept
 
 
+@dataclass(slots=True)
+class _Unwritten:
+    """What a running container has not written yet."""
+
+    task_id: str
+    volumes: list[_Candidate]
+    binds: list[Bind]
+    due_s: float = 0.0
+
+
 class AnonymousVolumeWatch:
-    """Looks into the anonymous volumes of running containers until they have data. Any thread may call it."""
+    """Looks into the anonymous volumes and binds of running containers until they have data. Any thread may call it."""
 
     def __init__(self, listener: Callable[[VolumesWritten], None]) -> None:
         self._notify = listener
-        self._unwritten: dict[str, tuple[str, list[_Candidate]]] = {}  # by container id, with the task's id
+        self._unwritten: dict[str, _Unwritten] = {}  # by container id
         self._lock = threading.Lock()  # a finding is passed on before the container's exit is
         self._has_work = threading.Condition(self._lock)
         self._closing = threading.Event()
 
     def add(self, container: Container, inspected: Json) -> Container:
-        """Return the container with its volumes as they are now, and watch them if it runs."""
-        if not (candidates := list(_candidates(inspected))):
+        """Return the container with its volumes and binds as they are now, and watch them if it runs."""
+        candidates, binds = list(_candidates(inspected)), list(binds_of(inspected))
+        if not (candidates or binds):
             return container
         with self._lock:
             if inspected["State"]["Running"]:
-                self._unwritten[container.id] = (container.task_id, candidates)
+                self._unwritten[container.id] = _Unwritten(container.task_id, candidates, binds)
                 self._has_work.notify()
-            return replace(container, anonymous_volumes=tuple(candidate.look() for candidate in candidates))
+            volumes = tuple(candidate.look() for candidate in candidates)
+            written_binds = frozenset(bind.target for bind in binds if bind.is_written())
+            return replace(container, anonymous_volumes=volumes, written_binds=written_binds)
 
     def finish(self, container_id: str) -> None:
         """Take a last look when the container has ended: many programs save only as they stop."""
@@ -148,20 +162,27 @@ class AnonymousVolumeWatch:
 
     def run(self) -> None:
         """Watch until `close`."""
-        spent_s = 0.0
-        while not self._closing.wait(max(_INTERVAL_S, spent_s / _CPU_SHARE)):
+        while not self._closing.wait(_INTERVAL_S):
             with self._has_work:
                 self._has_work.wait_for(lambda: self._unwritten or self._closing.is_set())
-            began_s = time.thread_time()
-            for container_id in list(self._unwritten):
-                self._check(container_id, is_last=False)
-            spent_s = time.thread_time() - began_s
+                watched = dict(self._unwritten)
+            for container_id, unwritten in watched.items():
+                if unwritten.due_s <= time.monotonic():
+                    began_s = time.thread_time()
+                    self._check(container_id, is_last=False)
+                    # Each has its share of the time, so a large folder delays no other container's report.
+                    unwritten.due_s = time.monotonic() + (time.thread_time() - began_s) * len(watched) / _CPU_SHARE
 
     def _check(self, container_id: str, *, is_last: bool) -> None:
         with self._lock:
-            task_id, candidates = self._unwritten.pop(container_id, ("", []))
-            found = {candidate: candidate.look() for candidate in candidates}
-            if written := tuple(volume for volume in found.values() if volume.has_data):
-                self._notify(VolumesWritten(task_id, written))
-            if not is_last and (rest := [candidate for candidate in found if not found[candidate].has_data]):
-                self._unwritten[container_id] = (task_id, rest)
+            if (unwritten := self._unwritten.pop(container_id, None)) is None:
+                return
+            found = {candidate: candidate.look() for candidate in unwritten.volumes}
+            volumes = tuple(volume for volume in found.values() if volume.has_data)
+            targets = frozenset(bind.target for bind in unwritten.binds if bind.is_written())
+            if volumes or targets:
+                self._notify(VolumesWritten(unwritten.task_id, volumes, targets))
+            unwritten.volumes = [candidate for candidate in found if not found[candidate].has_data]
+            unwritten.binds = [bind for bind in unwritten.binds if bind.target not in targets]
+            if not is_last and (unwritten.volumes or unwritten.binds):
+                self._unwritten[container_id] = unwritten

@@ -1,30 +1,25 @@
 """What this node has of the folders and volumes that a deploy mounts."""
 
 import asyncio
-import re
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
-from pathlib import Path
 
-from swarm_api.files.machine_files import on_machine, real_path, runs_in_image
+from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.node_volumes_pb2 import (
     IdentifyDataRequest,
     IdentifyDataResponse,
     InspectMountSourcesRequest,
     MountSources,
 )
-from swarm_api.spec.host_paths import with_parents
 from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, PATH_KIND_SHARED, FoundData
 
 from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError
+from swarm_worker.volumes.file_systems import on_shared_file_systems, read_mount_table
 from swarm_worker.volumes.identity import identify_folder, identify_volume
-
-_SHARED_TYPES = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|gfs2|ocfs2|fuse\.(glusterfs|ceph-fuse|sshfs|juicefs|rclone)")
-_ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
 class MountSourceRpcs(ContainerRpcs):
@@ -76,21 +71,7 @@ def _inspect_paths(paths: Iterable[str]) -> MountSources:
             if on_machine(path).exists():
                 found.paths.append(path)
     # Read last: looking for a path may have made autofs mount it.
-    table = Path("/proc/1/mounts" if runs_in_image() else "/proc/self/mounts").read_text(errors="replace")
-    shared = on_shared_file_systems(real.values(), table)
+    shared = on_shared_file_systems(real.values(), read_mount_table())
     found.shared_paths.extend(path for path in real if real[path] in shared)
     found.found.extend(map(identify_folder, found.paths))
     return found
-
-
-def on_shared_file_systems(paths: Iterable[str], mount_table: str) -> set[str]:
-    """Return the paths that lie on a file system of the network, by a table as /proc/mounts has it."""
-    types = {"/": ""}
-    for line in filter(None, mount_table.split("\n")):
-        _, point, kind, *_ = line.split(" ")
-        types[_ESCAPE.sub(lambda code: chr(int(code[1], 8)), point)] = kind
-
-    def type_of(path: str) -> str:
-        return next(types[parent] for parent in with_parents(path) if parent in types)
-
-    return {path for path in paths if _SHARED_TYPES.fullmatch(type_of(path))}

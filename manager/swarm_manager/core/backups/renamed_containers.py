@@ -14,9 +14,9 @@ from swarm_manager.core.data.claims import (
     drop_claims,
     set_claims,
 )
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.inherited_mounts import kept_for
 from swarm_manager.core.data.mounts import machine_paths
-from swarm_manager.core.data.volumes import records_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

@@ -1,10 +1,15 @@
 """What the state knows of one copy of a volume or folder: a `Volume.NodeData`."""
 
+from fnmatch import fnmatchcase
+
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.templates import as_pattern
 from swarm_api.states import is_folder
-from swarm_api.types_pb2 import ExpectedData
+from swarm_api.types_pb2 import ExpectedData, Mount
 
 from swarm_manager.core.state.snapshot import View
 
@@ -21,6 +26,19 @@ def checks_data(view: View) -> bool:
 def copy_on(volume: Volume | None, node_id: str) -> Copy | None:
     """Return the volume's copy on a node."""
     return next((copy for copy in volume.data if copy.node_id == node_id), None) if volume else None
+
+
+def records_of(view: View, mount: Mount) -> list[Volume]:
+    """Return what the state has of the mount's volume or folder; for a template, of each name that it may become."""
+    return records_named(view, mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount))
+
+
+def records_named(view: View, name: str) -> list[Volume]:
+    """Return the record of this name or path, or those that its templates may stand for."""
+    if (pattern := as_pattern(name)) != name:
+        return [volume for volume in view.volumes.values() if fnmatchcase(name_of(volume), pattern)]
+    volume = view.named(VOLUME, name)
+    return [] if volume is None else [volume]
 
 
 def holds_data(copy: Copy) -> bool:

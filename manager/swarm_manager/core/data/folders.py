@@ -1,10 +1,11 @@
 """Folders of nodes hold the services that bind them, as volumes do.
 
-A deploy decides on which nodes a service has a folder (`core/mounts/folder_places.py`), and records that as a volume
-whose name is the path.  The record binds only the services that it names: for another one, the same path may mean
-another node's folder.  Without a record a task may go anywhere, and a node that lacks the path rejects it.
-A container gets its record when it is created (`core/mounts/container_folders.py`).
-A folder with backups holds its service in any case: each slot is *tied* to its copy by a claim of its own.
+A folder's record is a volume whose name is the path. It binds only the services that claim it: for another one, the
+same path may mean another node's folder. Without a claim a task may go anywhere, and a node that lacks the path rejects
+it. There are two kinds of claim:
+
+* A whole service or container is *placed* on the nodes that have its paths (`core/mounts`).
+* A slot is *tied* to the copy in which it has written (`core/orchestrate/claims.py`).
 """
 
 from collections.abc import Collection, Iterator
@@ -20,8 +21,8 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNKNOWN, Mount
 
 from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, slots_of
-from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine
-from swarm_manager.core.data.mounts import machine_paths
+from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine, records_of
+from swarm_manager.core.data.mounts import kept_folder, machine_paths, makes_folder
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -32,7 +33,9 @@ def is_tied(copy: Copy) -> bool:
 
 
 def holds_slots(copy: Copy) -> bool:
-    """Say whether tied slots must stay with the copy. A file, or a folder that all nodes reach, holds none."""
+    """Say whether tied slots must stay with the copy. A file holds them only once it is written."""
+    if copy.is_written:
+        return copy.path_kind != PATH_KIND_SHARED
     if copy.path_kind == PATH_KIND_UNKNOWN:
         return copy.id != NO_IDENTITY  # which is all that a node before 0.4 says of a folder on NFS
     return copy.path_kind == PATH_KIND_LOCAL
@@ -95,42 +98,31 @@ def _may_stay(view: View, name: str, spec: TaskSpec, nodes: frozenset[str]) -> b
 
 
 def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterator[tuple[str, frozenset[str]]]:
-    """Yield each folder with backups that holds this numbered slot, with the node that has it."""
-    for path in filter(None, map(data_folder, spec.container.mounts)):
-        if slot and (copies := _copies_of_slot(view, path, owner_of(service, spec), slot)):
-            yield path, frozenset(copy.node_id for copy in copies if copy.node_id in view.nodes)
+    """Yield each folder to which this numbered slot is tied, with the node that has it."""
+    for mount in spec.container.mounts if slot else ():
+        if found := _copies_of_slot(view, mount, Claim(owner_of(service, spec), slot)):
+            yield found[0][0], frozenset(copy.node_id for _, copy in found if copy.node_id in view.nodes)
 
 
-def _copies_of_slot(view: View, path: str, service: str, slot: int) -> list[Copy]:
-    return [copy for copy in tied_copies(view, path, service) if has_claim(copy, Claim(service, slot))]
-
-
-def folders_to_make(view: View, task: Task) -> list[str]:
-    """Return the paths that the task's node makes: those that a deploy has placed, and those that await a dump."""
-    made = {data_folder(mount) for mount in task.spec.container.mounts if _makes_source(mount)}
-    placed = [path for path, _ in held_folders(view, task.service_annotations.name, task.spec) if path in made]
-    for mount in task.spec.container.mounts:
-        for path, copy in folder_copies(view, task, mount):
-            if copy.node_id == task.node_id and copy.state == Copy.STATE_PLANNED and is_tied(copy):
-                placed.append(path)
-    return list(dict.fromkeys(placed))
+def _copies_of_slot(view: View, mount: Mount, claim: Claim) -> list[tuple[str, Copy]]:
+    records = records_of(view, mount) if kept_folder(mount) else ()
+    copies = ((name_of(folder), copy) for folder in records for copy in copies_of(view, folder))
+    return [(path, copy) for path, copy in copies if has_claim(copy, claim) and holds_slots(copy)]
 
 
 def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies that the task's slot, or else its service, has of the mount's folder, each with the path."""
     owner = owner_of(task.service_annotations.name, task.spec)
-    own = _copies_of_slot(view, data_folder(mount), owner, task.slot)
+    own = _copies_of_slot(view, mount, Claim(owner, task.slot))
     if not task.slot:  # the slot of a global service is its machine
-        own = [copy for copy in own if is_of_machine(view, copy, task.node_id)]
-    if own:
-        return [(data_folder(mount), copy) for copy in own]
-    return [(data_folder(mount), copy) for copy in _placed_copies(view, owner, mount)]
+        own = [(path, copy) for path, copy in own if is_of_machine(view, copy, task.node_id)]
+    return own or [(data_folder(mount), copy) for copy in _placed_copies(view, owner, mount)]
 
 
 def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
     """Return the copies of the mount's folder on which the service was placed."""
-    folder = view.named(VOLUME, data_folder(mount))
-    if folder is None or not (folder.of_containers or _makes_source(mount)):
+    folder = view.named(VOLUME, kept_folder(mount))
+    if folder is None:
         return []
     copies = [copy for copy in copies_of(view, folder) if has_claim(copy, Claim(service))]
     # A container's folder may be recorded before its node says that it lies on a file server.
@@ -138,8 +130,15 @@ def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
     return [] if is_shared and folder.of_containers and not mount.bind_create_on_only_node else copies
 
 
-def _makes_source(mount: Mount) -> bool:
-    return mount.bind_create_on_only_node or mount.bind_create_source
+def folders_to_make(view: View, task: Task) -> list[str]:
+    """Return the paths that the task's node makes: those that a deploy has placed, and those that await a dump."""
+    made = {data_folder(mount) for mount in task.spec.container.mounts if makes_folder(mount)}
+    placed = [path for path, _ in held_folders(view, task.service_annotations.name, task.spec) if path in made]
+    for mount in task.spec.container.mounts:
+        for path, copy in folder_copies(view, task, mount):
+            if copy.node_id == task.node_id and copy.state == Copy.STATE_PLANNED and is_tied(copy):
+                placed.append(path)
+    return list(dict.fromkeys(placed))
 
 
 def owner_of(service: str, spec: TaskSpec) -> str:

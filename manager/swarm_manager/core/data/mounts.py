@@ -9,7 +9,7 @@ from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.validation_container import VOLUME_NAME
-from swarm_api.spec.written_data import is_local, written_data
+from swarm_api.spec.written_data import is_local, is_of_one_task, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import Mount
 
@@ -30,15 +30,35 @@ def machine_paths(spec: TaskSpec) -> list[str]:
     return list(filter(_SOCKET_OR_DEVICE.fullmatch, paths))
 
 
+def kept_folder(mount: Mount) -> str:
+    """Return the path of a bind that may hold its task on a node, with its templates; empty for any other mount."""
+    return "" if mount.bind_any_node or is_of_one_task(mount) else data_folder(mount)
+
+
+def writes_folder(mount: Mount) -> bool:
+    """Say whether a task may keep data through this bind."""
+    path = data_folder(mount)
+    return bool(path) and not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
+
+
+def makes_folder(mount: Mount) -> bool:
+    """Say whether the bind wants its path made where it is missing. Otherwise such a node rejects the task."""
+    return mount.bind_create_on_only_node or mount.bind_create_source
+
+
 def bound_paths(spec: TaskSpec) -> dict[str, bool]:
     """Return the paths that the task binds and that may differ among nodes, each with whether it keeps data there."""
     found = dict.fromkeys(machine_paths(spec), False)
     for mount in spec.container.mounts:
-        path = data_folder(mount)
+        path = kept_folder(mount)
         if path and "{{" not in path:
-            writes = not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
-            found[path] = found.get(path, False) or writes
+            found[path] = found.get(path, False) or writes_folder(mount)
     return found
+
+
+def made_paths(spec: TaskSpec) -> set[str]:
+    """Return those of the `bound_paths` that are made where they are missing."""
+    return bound_paths(spec).keys() & map(kept_folder, filter(makes_folder, spec.container.mounts))
 
 
 def has_local_volumes(spec: TaskSpec) -> bool:

@@ -13,7 +13,6 @@ its data.  It also outlives its node.  Only `volume rm` ends it, unless no task 
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from itertools import islice
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
@@ -22,7 +21,7 @@ from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.templates import TemplateError, as_pattern, expand
+from swarm_api.spec.templates import TemplateError, expand
 from swarm_api.spec.written_data import is_local
 from swarm_api.states import is_moving, is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
@@ -47,6 +46,7 @@ from swarm_manager.core.data.copies import (
     holds_data,
     is_of_machine,
     is_usable,
+    records_of,
 )
 from swarm_manager.core.data.folders import folder_copies, held_folders, tied_folders
 from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
@@ -235,15 +235,6 @@ def has_lost_volume(view: View, task: Task, node: Node) -> bool:
 def nodes_of_volume(view: View, name: str) -> frozenset[str]:
     """Return the nodes that have data of the volume."""
     return frozenset(data.node_id for data in _data_of(view, name) if data.node_id in view.nodes)
-
-
-def records_of(view: View, mount: Mount) -> list[Volume]:
-    """Return what the state has of the mount's volume or folder; for a template, of each name that it may become."""
-    name = mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount)
-    if (pattern := as_pattern(name)) != name:
-        return [volume for volume in view.volumes.values() if fnmatchcase(name_of(volume), pattern)]
-    volume = view.named(VOLUME, name)
-    return [] if volume is None else [volume]
 
 
 def _data_of(view: View, name: str) -> list[Volume.NodeData]:

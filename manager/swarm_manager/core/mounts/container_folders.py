@@ -11,6 +11,7 @@ Theory of operation
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
@@ -25,13 +26,12 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.data.folders import is_tied, recorded_nodes
-from swarm_manager.core.data.mounts import bound_paths, machine_paths
+from swarm_manager.core.data.mounts import bound_paths, machine_paths, made_paths
 from swarm_manager.core.mounts.findings import MountTerms
-from swarm_manager.core.mounts.folder_places import first_task, folder_record
+from swarm_manager.core.mounts.folder_places import folder_record
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
+from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
 from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.schedule.filters import admits, filters_for, soft_rules
-from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.schedule.projects import partner_node, preferred_node
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.snapshot import View
@@ -39,7 +39,6 @@ from swarm_manager.core.state.times import ns
 
 _MAX_PARENTS = 4  # that the nodes look for
 _TEMPORARY_ID = re.compile(r"^[0-9a-f]{12}_|[_.][0-9a-f]{12}$")
-_SILENT = 2  # ranks after the nodes that are fit (0) and unfit (1)
 
 
 class FolderError(Exception):
@@ -76,7 +75,7 @@ class _ContainerPlacer:
         self._name = name_of(container)
         self._survey = terms.survey or {}
         self._writes = bound_paths(container.spec.task)
-        self._made = {data_folder(mount) for mount in container.spec.task.container.mounts if mount.bind_create_source}
+        self._made = made_paths(container.spec.task)
         rules = NodeRules(container)
         self._excluded = frozenset(node.id for node in view.nodes.values() if not rules.allow(node))
         self._allowed = frozenset(view.nodes) - self._excluded
@@ -176,24 +175,14 @@ class _ContainerPlacer:
         mounts = task.spec.container.mounts
         for mount in list(filter(data_folder, mounts)):  # their places are being decided
             mounts.remove(mount)
-        filters, wishes = filters_for(view, task), soft_rules(task, ())
-        partner = partner_node(view, task.spec)
-        home = preferred_node(view, self._container.spec.task)
+        pulls = Pulls(needed=Counter([partner_node(view, task.spec)]), related=Counter())
+        for source in sources:
+            (pulls.related if source.needed else pulls.preferred).update(source.preferred)
         parents = {parent for source in sources for parent in near_parents(source.facts.path)}
-
-        def rank(node_id: str) -> tuple[int, ...]:
-            preferring = [source for source in sources if node_id in source.preferred]
-            # Data come first, then whether the container can run there, then its neighbours, then the load.
-            data = (node_id != partner, -sum(bool(source.needed) for source in preferring))
-            if node_id not in view.facts or node_id not in self._survey:
-                return (*data, _SILENT)
-            info = NodeInfo(node_id, view.facts[node_id], view.load_of(node_id))
-            is_unfit = bool(info.facts.refusal) or not admits(info, filters)
-            granted = sum(wish(info) for wish in wishes)
-            nearness = len(parents.intersection(self._survey[node_id].paths))
-            return (*data, is_unfit, -len(preferring), -granted, -nearness, node_id != home, info.tasks)
-
-        return min(sorted(nodes), key=rank)
+        pulls.near.update({key: len(parents.intersection(answer.paths)) for key, answer in self._survey.items()})
+        pulls.home.update([preferred_node(view, self._container.spec.task)])
+        ranked = NodeChooser(view, self._survey).ranked([task], pulls)
+        return next((node_id for node_id in ranked if node_id in nodes), min(nodes))
 
     def _record(self, facts: PathFacts, nodes: Nodes, now: Timestamp) -> None:
         known = self._view.named(VOLUME, facts.path)

@@ -3,7 +3,8 @@
 Theory of operation
     The nodes have said which of the paths they have.  A service may run where all of its paths are; one that no node
     has is made on a single node.  A service that has a folder on one node keeps that node, also while it is down, and
-    when the path appears elsewhere.  Paths that all nodes have hold no service.
+    when the path appears elsewhere.  A path that all nodes have holds a service only if its files are on some of
+    them, or the group shares it.  So does one that its bind would not make, since nodes that lack it reject the task.
 
     Services that share or nest a folder, or share a volume or a network namespace, are a group.  The nodes are ranked
     once for the group, and a service that needs a node takes the best one that is open to it.  So they come together
@@ -13,14 +14,13 @@ Theory of operation
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from copy import copy
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec.host_paths import data_folder, with_parents
+from swarm_api.spec.host_paths import with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
@@ -36,14 +36,14 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie
+from swarm_manager.core.data.mounts import bound_paths, kept_folder, made_paths
 from swarm_manager.core.data.volumes import nodes_with_data
-from swarm_manager.core.mounts.findings import Findings, Survey
+from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
+from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.schedule.filters import admits, filters_for
-from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -52,13 +52,27 @@ Places = dict[str, dict[str, Nodes]]
 
 
 def folders_to_place(spec: ServiceSpec) -> dict[str, bool]:
-    """Return the paths that the service wants made where they are missing, each with whether it writes there."""
-    found: dict[str, bool] = {}
-    for mount in spec.task.container.mounts:
-        path = data_folder(mount)
-        if path and "{{" not in path and (mount.bind_create_on_only_node or mount.bind_create_source):
-            found[path] = found.get(path, False) or not mount.read_only
-    return {} if is_on_every_node(spec) else found
+    """Return the paths that may hold the service, each with whether it writes there. A one-off has its service's."""
+    return {} if is_on_every_node(spec) or spec.task.one_off else bound_paths(spec.task)
+
+
+def new_paths(view: View, spec: ServiceSpec) -> set[str]:
+    """Return the paths that the service has yet to find."""
+    paths = set(folders_to_place(spec))
+    old = view.named(SERVICE, spec.annotations.name)
+    if old is None or old.spec.task.placement != spec.task.placement:
+        return paths
+    return paths.difference(bound_paths(old.spec.task))
+
+
+def unshared_folders(view: View, service: Service, terms: MountTerms) -> list[str]:
+    """Return the folders that each replica of a service without a stack gets from its own node, as in Swarm."""
+    spec = service.spec
+    paths = sorted(made_paths(spec.task))
+    if spec.task.placement.max_replicas:
+        return paths
+    has_files = any(recorded_nodes(view, path) or PathFacts(view, terms.survey or {}, path).filled for path in paths)
+    return paths if spec.replicated.replicas > 1 and not has_files else []
 
 
 def place_folders(before: View, after: View, services: Sequence[Service], survey: Survey, findings: Findings) -> Places:
@@ -86,12 +100,12 @@ def folders_out_of_reach(view: View, service: Service) -> Iterator[str]:
 
 
 def ties_out_of_reach(view: View, service: Service) -> Iterator[tuple[str, str]]:
-    """Yield the path and the node of each folder with backups that the service's new constraints exclude."""
+    """Yield the path and the node of each folder that holds a slot, and that the service's new constraints exclude."""
     old = view.services.get(service.id)
     if is_on_every_node(service.spec) or (old is not None and old.spec.task.placement == service.spec.task.placement):
         return
     rules = NodeRules(service)
-    for path in sorted(set(map(data_folder, service.spec.task.container.mounts))):
+    for path in sorted(set(map(kept_folder, service.spec.task.container.mounts))):
         for tied in tied_copies(view, path, name_of(service)):
             if tied.node_id in view.nodes and not rules.allow(view.nodes[tied.node_id]):
                 yield path, tied.node_id
@@ -116,13 +130,6 @@ def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Times
             set_claims(record.data[-1], sorted(claims, key=str))
             record.data[-1].only_found &= not any(node_id in nodes for nodes in places.values())
     return record
-
-
-def first_task(service: Service) -> Task:
-    """Return as much of the service's first task as the scheduler's filters read."""
-    task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task, slot=1)
-    task.endpoint.spec.CopyFrom(service.spec.endpoint)
-    return task
 
 
 def _groups(services: Sequence[Service]) -> Iterator[list[Service]]:
@@ -180,12 +187,12 @@ class _FolderPlacer:
         for path in map(name_of, filter(is_folder, after.volumes.values())):
             for parent in with_parents(path):
                 self._homes_inside.setdefault(parent, set()).update(recorded_nodes(after, path))
-        self._infos = {key: NodeInfo(key, facts, after.load_of(key)) for key, facts in after.facts.items()}
+        self._chooser = NodeChooser(after, self._answered)
 
     def place_group(self, services: Sequence[Service]) -> None:
         """Decide for services that belong on one node."""
         members = [self._member(service) for service in services]
-        self._hold_outer_folders(members)
+        self._hold_common_folders(members)
         ranked = self._ranked(members)
         has_writer = any(member.writes[path] for member in members for path in member.sources)
         chosen: dict[str, list[Nodes]] = {}
@@ -201,7 +208,7 @@ class _FolderPlacer:
                     self._report(member, path, nodes)
                     chosen.setdefault(path, []).append(nodes)
             if len(nodes) == 1:
-                self._infos[min(nodes)].take(demand_of(member.task))
+                self._chooser.give(min(nodes), member.task)
         self._warn_if_apart(chosen)
 
     # What is known
@@ -220,7 +227,11 @@ class _FolderPlacer:
         if not may_have_run(self._before, name):
             used.clear()
         used.update(path for path in paths if tied_copies(self._view, path, name))
-        sources = {path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths}
+        made = made_paths(spec.task)
+        sources = {
+            path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths if path in made
+        }
+        sources |= {path: self._plain_source(service, path, admitted) for path in paths if path not in made}
         held = {path: nodes for path, nodes in sources.items() if nodes is not None}
         return _Member(service, task, paths, admitted, held, frozenset(used))
 
@@ -241,6 +252,27 @@ class _FolderPlacer:
         # What the only node has is its own, if the service writes there: nodes that join later lack it.
         is_everywhere = found == self._answered and len(found) > int(writes)
         return None if is_everywhere else found | (own & self._silent)
+
+    def _plain_source(self, service: Service, path: str, admitted: Nodes) -> Nodes | None:
+        """Return where the service finds a path that its bind would not make; None if anywhere."""
+        name, spec, facts = name_of(service), service.spec, PathFacts(self._view, self._survey, path)
+        if facts.shared:
+            return None
+        if own := recorded_nodes(self._view, path, name) & admitted:
+            return own
+        if path not in new_paths(self._before, spec) or tied_copies(self._view, path, name):
+            return None
+        record = self._view.named(VOLUME, path)
+        shares_files = spec.replicated.replicas <= 1 or (record is not None and record.of_containers)
+        if shares_files and not spec.task.placement.max_replicas and (nodes := self._data_of_others(path) & admitted):
+            return nodes
+        written = frozenset(data.node_id for data in written_copies(self._view, path))
+        if (with_files := written | facts.filled) and (empty := facts.empty & admitted - written):
+            self._findings.warnings.append(
+                f"Service {name} may get the empty folder {path} of {self._names(empty)}, and not that of "
+                f"{self._names(with_files)}; a constraint chooses its node."
+            )
+        return None
 
     def _data_of_others(self, path: str) -> Nodes:
         """Return where a path that is new to a service is in use, or has files while other nodes have it empty."""
@@ -288,23 +320,12 @@ class _FolderPlacer:
     def _ranked(self, members: Sequence[_Member]) -> list[str]:
         """Return all nodes, the best one for the whole group first."""
         paths = {path for member in members for path in member.sources}
-        reaching = Counter(node_id for member in members for node_id in member.reachable)
-        related = Counter(node_id for path in paths for node_id in self._homes_of_relatives(path))
-        running = Counter(node_id for member in members for node_id in self._running(member))
-        needs = [(filters_for(self._view, member.task), demand_of(member.task)) for member in members]
-
-        def rank(node_id: str) -> tuple[int, int, bool, int, int, int, str]:
-            trial, fitting = copy(self._infos[node_id]), 0
-            for filters, demand in needs:
-                trial.of_service = 0
-                fitting += admits(trial, filters)
-                trial.take(demand)
-            is_closed = bool(trial.facts.refusal) or node_id in self._silent
-            # Data come first, then whether the tasks can run there, then the load.
-            data = (-reaching[node_id], -related[node_id])
-            return (*data, is_closed, -running[node_id], -fitting, trial.tasks, self._view.name_of_node(node_id))
-
-        return sorted(self._infos, key=rank)
+        pulls = Pulls(
+            needed=Counter(node_id for member in members for node_id in member.reachable),
+            related=Counter(node_id for path in paths for node_id in self._homes_of_relatives(path)),
+            running=Counter(node_id for member in members for node_id in self._running(member)),
+        )
+        return self._chooser.ranked([member.task for member in members], pulls)
 
     def _choose(self, member: _Member, ranked: Sequence[str], *, has_writer: bool) -> Nodes | None:
         """Return the nodes of the service's folders; None leaves its records as they are."""
@@ -337,12 +358,20 @@ class _FolderPlacer:
         is_single = member.service.spec.replicated.replicas <= 1
         return is_single and path not in member.used and not _nodes_with(self._shared, path)
 
-    def _hold_outer_folders(self, members: Sequence[_Member]) -> None:
-        """Let a path that all nodes have hold its service if another one's folder is in it, as /srv/db is in /srv."""
-        outer = {parent for member in members for path in member.sources for parent in with_parents(path)}
+    def _hold_common_folders(self, members: Sequence[_Member]) -> None:
+        """Let a path that all nodes have hold its services if they are about to share its files.
+
+        That is so if it is empty and several bind it, or another one's folder is in it, as /srv/db is in /srv.
+        """
+        binding = Counter(parent for member in members for parent in _with_all_parents(member.writes))
+        written = {path for member in members for path, writes in member.writes.items() if writes}
+        facts = {path: PathFacts(self._view, self._survey, path) for path in written if binding[path] > 1}
+        common = {path for path, found in facts.items() if found.empty and not found.filled}
+        common = {path for path in common if all(self._may_be_held(one, path) for one in members if path in one.writes)}
+        common |= _with_all_parents([*common, *(path for member in members for path in member.sources)])
         for member in members:
             for path in member.writes:
-                if path in outer and self._may_be_held(member, path):
+                if path in common and self._may_be_held(member, path):
                     member.sources.setdefault(path, self._having(path))
 
     # What the user learns
@@ -399,3 +428,7 @@ class _FolderPlacer:
 
 def _nodes_with(paths_by_node: Mapping[str, set[str]], path: str) -> Nodes:
     return frozenset(node_id for node_id, paths in paths_by_node.items() if path in paths)
+
+
+def _with_all_parents(paths: Iterable[str]) -> set[str]:
+    return {parent for path in paths for parent in with_parents(path)}

@@ -17,8 +17,7 @@ from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
-from swarm_manager.core.data.copies import copies_of
-from swarm_manager.core.data.volumes import records_of
+from swarm_manager.core.data.copies import copies_of, records_of
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 

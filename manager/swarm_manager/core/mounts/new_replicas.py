@@ -8,10 +8,10 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.written_data import is_local
 from swarm_api.types_pb2 import Mount
 
-from swarm_manager.core.data.copies import holds_data
+from swarm_manager.core.data.copies import holds_data, records_of
 from swarm_manager.core.data.folders import held_folders
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.volumes import needed_copies, records_of, slots_with_data
+from swarm_manager.core.data.volumes import needed_copies, slots_with_data
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
 

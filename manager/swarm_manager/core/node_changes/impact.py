@@ -7,7 +7,6 @@ from typing import NamedTuple
 from swarm_api.kinds import NODE, SERVICE, Stored, name_of
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
-from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import is_at_rest, is_folder, is_wanted
@@ -17,9 +16,9 @@ from swarm_manager.core.data.claims import (
     services_of,
     slots_of,
 )
-from swarm_manager.core.data.copies import Copy, holds_data, is_lost
+from swarm_manager.core.data.copies import Copy, holds_data, is_lost, records_of
 from swarm_manager.core.data.folders import holds_slots, recorded_nodes
-from swarm_manager.core.data.volumes import records_of
+from swarm_manager.core.data.mounts import kept_folder
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.given_files import RECREATE, is_irreplaceable
@@ -126,7 +125,7 @@ def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
         if (
             volume.HasField("anonymous")
             or mounted_by(specs_in_use(service))(name_of(volume))
-            or name_of(volume) in map(data_folder, mounts)
+            or any(volume in records_of(view, mount) for mount in filter(kept_folder, mounts))
         ):
             yield service
 

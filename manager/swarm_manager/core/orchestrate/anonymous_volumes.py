@@ -19,7 +19,6 @@ from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.data.claims import (
     add_claim,
@@ -27,11 +26,10 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.inherited_mounts import heir_key, inherit, mount_over
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
-from swarm_manager.core.orchestrate.slot_release import fallback_revision
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.orchestrate.late_writes import precedence, replace_successors, was_succeeded
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, slot_key
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.times import ns
 
 MAX_VOLUMES = 32  # of one task: a node must not be able to fill the state
 _MAX_TARGET_LENGTH = 4096
@@ -44,7 +42,7 @@ def keep_anonymous_volumes(txn: PlanningTransaction, service_id: str) -> None:
     if not tasks or cluster_version(txn.cluster) < Release(0, 3) or (service is not None and is_job(service.spec)):
         return
     reconciler = None if service is None else ServiceReconciler(txn, service)
-    for task in sorted(tasks, key=_precedence):
+    for task in sorted(tasks, key=precedence):
         for found in newly_written(task):
             _keep(txn, reconciler, txn.tasks[task.id], found)
 
@@ -64,11 +62,6 @@ def _is_well_formed(found: AnonymousVolume) -> bool:
     return is_path and bool(ENGINE_GIVEN_NAME.fullmatch(found.name))
 
 
-def _precedence(task: Task) -> tuple[int, int, str]:
-    """Order tasks by whose data count: the one in service, one that is to replace it, then the latest that ended."""
-    return (0, created_ns(task), task.id) if is_wanted(task) else (1, -created_ns(task), task.id)
-
-
 def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: Task, found: AnonymousVolume) -> None:
     """The task gets its mount last, so a new leader finishes what the old one committed only in part."""
     known = txn.named(VOLUME, found.name)
@@ -79,7 +72,9 @@ def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: 
         _choose_heir(reconciler, task, volume)
     txn.put(VOLUME.number, volume)
     if reconciler is not None and volume.anonymous.heir:
-        _replace_successor(reconciler, task, found)
+        replace_successors(
+            reconciler, task, found.name, lambda other: not mount_over(other.spec.container, found.target)
+        )
     with_mount = copy_of(task)
     inherit(with_mount, [volume])
     txn.put(TASK.number, with_mount)
@@ -114,7 +109,7 @@ def _choose_heir(reconciler: ServiceReconciler, task: Task, volume: Volume) -> N
     slot, target = reconciler.slot(slot_key(task)), volume.anonymous.target
     of_slot = reconciler.anonymous_volumes.setdefault(slot.key, {})
     rival = of_slot.get(target)
-    if not is_wanted(task) and (rival is not None or _was_succeeded(slot, task)):
+    if not is_wanted(task) and (rival is not None or was_succeeded(task, slot.tasks.values())):
         return
     if rival is not None:
         displaced = copy_of(rival)
@@ -122,26 +117,3 @@ def _choose_heir(reconciler: ServiceReconciler, task: Task, volume: Volume) -> N
         reconciler.txn.put(VOLUME.number, displaced)
     volume.anonymous.heir = heir_key(service)
     of_slot[target] = volume
-
-
-def _was_succeeded(slot: Slot, task: Task) -> bool:
-    """Say whether a task began to run after this one's last report, as happens before an upgrade is finalized."""
-    ended_ns = ns(task.status.timestamp)
-    return not is_live(task) and any(ns(other.status.running_since) > ended_ns for other in slot.tasks.values())
-
-
-def _replace_successor(reconciler: ServiceReconciler, task: Task, found: AnonymousVolume) -> None:
-    """Stop the slot's later tasks that lack the volume. If this one is still in service, its update begins again."""
-    slot = reconciler.slot(slot_key(task))
-    wanted = slot.wanted()
-    later = wanted[wanted.index(task) + 1 :] if task in wanted else wanted
-    lacking = [other for other in later if mount_over(other.spec.container, found.target) is None]
-    for other in lacking:
-        reconciler.set_desired(slot, other, TASK_STATE_SHUTDOWN)
-    if lacking and not slot.wanted() and not reconciler.service.pending_delete:
-        last = lacking[-1]
-        successor = reconciler.create(slot, task, ns(last.start_after), is_update=not reconciler.is_outdated(last))
-        is_of_fallback = last.fallback.release == reconciler.release_of(task) != reconciler.release_of(successor)
-        if is_of_fallback and fallback_revision(reconciler.txn, reconciler.service, last):
-            successor.fallback.release = last.fallback.release
-            successor.fallback.data = found.name

@@ -40,9 +40,9 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.copies import BLOCKED
 from swarm_manager.core.data.folders import holds_slots
+from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
-from swarm_manager.core.orchestrate.backed_up_folders import bound_folders
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
@@ -168,7 +168,7 @@ def _only_starts(event: Event, view: View) -> bool:
         return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False
-    if newly_written(new) or is_standalone(new):
+    if newly_written(new) or has_unjudged_writes(new) or is_standalone(new):
         return False
     if new.status.state < TASK_STATE_STARTING:
         may_await_data = new.desired_state == TASK_STATE_READY and bool(new.spec.container.mounts)
@@ -202,7 +202,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)
         or wants_moves(view, service)
-        or any(bound_folders(view, service).values())  # its start ties its slot to the node
+        or any(keeping.has_backups for keeping in keepings(view, service).values())  # its start ties its slot
     )
 
 

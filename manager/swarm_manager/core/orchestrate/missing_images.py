@@ -131,7 +131,7 @@ def _leaves_old_release(
         return True
     tasks = _working_tasks(view, service)
     if not tasks:
-        # Any other may call a new service. A mere guess pauses no update, for the image may still arrive.
+        # Any other may call a new service. A guess pauses no update, for the image may still arrive.
         is_free = service.id not in view.services and not _updates_to_pause(view, service, staying, updated)
         callers = (other for other in updated.values() if is_free or name_of(service) in _needs(other))
         tasks = [task for other in (*pruned, *callers) for task in _working_tasks(view, other)]

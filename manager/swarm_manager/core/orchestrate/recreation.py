@@ -29,10 +29,10 @@ from swarm_manager.core.data.claims import (
     claims_on,
     has_claim,
 )
-from swarm_manager.core.data.copies import Copy, copy_on, holds_data, place_of
+from swarm_manager.core.data.copies import Copy, copy_on, holds_data, place_of, records_of
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volume_work import why_held
-from swarm_manager.core.data.volumes import needed_copies, records_of
+from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.orchestrate.lost_copies import missed_since_ns, without_copy
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.roll_call import ask

@@ -6,8 +6,9 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.volumes import records_of, slots_with_data
+from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import recreate
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot

@@ -20,8 +20,7 @@ from swarm_api.states import is_standalone
 
 from swarm_manager.core.allocate.allocator import allocate_service
 from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes
-from swarm_manager.core.orchestrate.backed_up_folders import record_folders
-from swarm_manager.core.orchestrate.container_folders import adopt_folders, release_folders
+from swarm_manager.core.orchestrate.claims import adopt_folders, record_claims, release_folders
 from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
@@ -41,7 +40,7 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
     keep_anonymous_volumes(txn, service_id)
-    record_folders(txn, service_id)
+    record_claims(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
         adopt_folders(txn, service)

@@ -11,7 +11,7 @@ from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
-from swarm_manager.core.data.volumes import records_of
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

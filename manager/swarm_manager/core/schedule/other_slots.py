@@ -15,8 +15,9 @@ from swarm_manager.core.data.claims import (
     claims_on,
     has_claim,
 )
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.mounts import local_volumes
-from swarm_manager.core.data.volumes import needed_copies, records_of
+from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.schedule.filters import Filter, admits
 from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.state.snapshot import View

@@ -1,0 +1,183 @@
+"""A slot that has written a folder starts only with those files. The world checks every start against the disks."""
+
+from itertools import product
+
+import pytest
+from swarm_api.control_pb2 import DeleteVolumesRequest, PreviewNodeChangesRequest
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE
+from swarm_manager.core.state.objects import copy_of
+
+from tests.data_safety.container_run import ContainerRun
+from tests.data_safety.folder_ways import LONG, PATH, WAYS, Stack, deploy, hosts_of, make_everywhere, take
+from tests.data_safety.remedies import with_availability
+from tests.data_safety.run import seeded_run
+
+TEMPLATE = "/srv/db{{.Task.Slot}}"
+STATES = ("empty everywhere", "files everywhere", "files on one", "only on one")
+EVENTS = (
+    "drain HOME; activate HOME",
+    "drain HOME +4; failover 1; activate HOME",
+    "cut HOME; heal HOME",
+    "pause; reboot HOME; activate HOME; docker-restart db",
+    "pause; update; activate HOME",
+    "remove; pause; bring; activate HOME",
+    "pause; rename; activate HOME",
+)
+
+
+@pytest.fixture
+def run():
+    with seeded_run(0, ContainerRun) as started:
+        make_everywhere(started)
+        yield started
+
+
+def is_possible(case):
+    """A node that lacks the path rejects a bind that does not create it, and the model's engine rejects nothing."""
+    way, state = case
+    return state != "only on one" or way not in ("long form", "with backups", "--mount")
+
+
+def prepare(run, state):
+    if state != "only on one":
+        make_everywhere(run)
+    for name, host in run.world.hosts.items():
+        if state == "files everywhere" or (name == "n2" and state != "empty everywhere"):
+            host.make(PATH).rows.add("seed")
+
+
+def play(run, way, source, event, home):
+    """`pause` makes every other node the scheduler's choice."""
+    node = run.world.snapshot.nodes[run.world.hosts[home].node_id]
+    acts = {
+        "pause": lambda: run.request(with_availability(node, NODE_AVAILABILITY_PAUSE)),
+        "update": lambda: way.bring(run, source, image="newer"),
+        "remove": lambda: way.remove(run),
+        "bring": lambda: way.bring(run, source),
+        "rename": lambda: way.bring(run, source, name="newdb"),
+    }
+    for step in event.replace("HOME", home).split("; "):
+        if step in acts:
+            acts[step]()
+            run.world.settle()
+        else:
+            take(run, step)
+
+
+@pytest.mark.parametrize(("way", "state"), list(filter(is_possible, product(WAYS, STATES))))
+def test_it_never_starts_without_its_files(way, state):
+    for seed, event in enumerate(EVENTS):
+        check(WAYS[way], PATH, state, event, "start", seed)
+
+
+@pytest.mark.parametrize("way", ["short form", "--mount"])
+@pytest.mark.parametrize("event", [event for event in EVENTS if "cut" not in event])
+def test_nor_if_it_saves_only_as_it_stops(way, event):
+    check(WAYS[way], PATH, "empty everywhere", event, "exit", 0)
+
+
+@pytest.mark.parametrize("way", ["short form", "--mount"])
+@pytest.mark.parametrize("event", EVENTS[:-1])
+def test_nor_with_a_template_in_its_path(way, event):
+    check(WAYS[way], TEMPLATE, "empty everywhere", event, "start", 0)
+
+
+def check(way, source, state, event, writes_at, seed):
+    with seeded_run(seed, ContainerRun) as run:
+        try:
+            run.world.writes_at = writes_at
+            prepare(run, state)
+            way.bring(run, source)
+            run.world.settle()
+            (home,) = hosts_of(run)
+            play(run, way, source, event, home)
+            assert len(hosts_of(run)) == 1
+        except AssertionError as error:
+            error.add_note(f"{state}; {event}")
+            raise
+
+
+def drain_warnings(run, home):
+    node = run.world.snapshot.nodes[run.world.hosts[home].node_id]
+    preview = PreviewNodeChangesRequest(updates=[with_availability(node, NODE_AVAILABILITY_DRAIN)])
+    return " ".join(run.request(preview).stranded)
+
+
+def fails_over(run):
+    (home,) = hosts_of(run)
+    run.world.written.clear()
+    take(run, f"cut {home}")
+    return bool(hosts_of(run))
+
+
+def stated(keys):
+    return Stack(f"{{{LONG}, {keys}}}")
+
+
+@pytest.mark.parametrize("way", ["short form", "long form", "--mount"])
+def test_a_folder_that_nobody_writes_holds_nothing(run, way):
+    run.world.writes_at = "never"
+    WAYS[way].bring(run, PATH)
+    run.world.settle()
+    assert fails_over(run)
+
+
+def test_a_drain_names_the_folder(run):
+    WAYS["long form"].bring(run, PATH)
+    assert f"Folder {PATH} stays on" in drain_warnings(run, *hosts_of(run))
+
+
+@pytest.mark.parametrize("keys", ["x-any-node: true", "x-any-node: true, x-backup: true", "x-any-node: true, bind: {}"])
+def test_the_way_out_frees_a_slot_that_waits(run, keys):
+    WAYS["short form"].bring(run, PATH)
+    assert not fails_over(run)
+    assert not stated(keys).bring(run, PATH).warnings[1:]
+    assert fails_over(run)
+
+
+def test_so_does_giving_the_folder_up(run):
+    WAYS["long form"].bring(run, PATH)
+    assert not fails_over(run)
+    run.request(DeleteVolumesRequest(volumes=[PATH], force=True))
+    run.world.settle()
+    assert hosts_of(run)
+
+
+def test_a_write_that_is_reported_late_brings_the_slot_back(run):
+    run.world.writes_at = "never"
+    WAYS["long form"].bring(run, PATH)
+    (home,) = hosts_of(run)
+    assert fails_over(run)
+    host = run.world.hosts[home]
+    host.write(*host.running(), "late")
+    take(run, f"heal {home}")
+    assert hosts_of(run) == [home]
+
+
+@pytest.mark.parametrize("mount", [f"'{PATH}:/d'", f"{{{LONG.replace('SOURCE', PATH)}}}"])
+def test_services_that_share_an_empty_folder_see_the_same_files(run, mount):
+    deploy(run, {"db": mount, "reader": f"'{PATH}:/d:ro'"})
+    assert hosts_of(run, "reader") == hosts_of(run)
+
+
+def as_of_0_4(run):
+    cluster = copy_of(run.world.snapshot.cluster)
+    cluster.services_of_0_4_until.FromSeconds(2**33)
+    run.world.put(cluster)
+    return WAYS["short form"]
+
+
+@pytest.mark.parametrize("earlier", [as_of_0_4, lambda run: stated("x-backup: false")])
+class TestWhatFailedOverBefore:
+    def test_still_does_with_a_warning(self, run, earlier):
+        way = earlier(run)
+        way.bring(run, PATH)
+        assert "x-any-node" in " ".join(way.bring(run, PATH).warnings)
+        assert "x-any-node" in drain_warnings(run, *hosts_of(run))
+        assert fails_over(run)
+
+    def test_stays_once_its_user_follows_the_advice(self, run, earlier):
+        earlier(run).bring(run, PATH)
+        reply = stated("x-any-node: false, x-backup: false").bring(run, PATH)
+        assert "x-any-node" not in " ".join(reply.warnings)
+        assert not fails_over(run)
