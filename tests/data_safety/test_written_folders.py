@@ -71,7 +71,7 @@ def test_it_never_starts_without_its_files(way, state):
 
 
 @pytest.mark.parametrize("way", ["short form", "--mount"])
-@pytest.mark.parametrize("event", [event for event in EVENTS if "cut" not in event])
+@pytest.mark.parametrize("event", [*(event for event in EVENTS[:-1] if "cut" not in event), "rename"])
 def test_nor_if_it_saves_only_as_it_stops(way, event):
     check(WAYS[way], PATH, "empty everywhere", event, "exit", 0)
 
@@ -91,7 +91,8 @@ def check(way, source, state, event, writes_at, seed):
             run.world.settle()
             (home,) = hosts_of(run)
             play(run, way, source, event, home)
-            assert len(hosts_of(run)) == 1
+            is_refused = way is WAYS["container"] and event in EVENTS[-2:]  # Docker's clients wait for no node
+            assert len(hosts_of(run)) == (0 if is_refused else 1)
         except AssertionError as error:
             error.add_note(f"{state}; {event}")
             raise

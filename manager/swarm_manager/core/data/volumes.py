@@ -54,15 +54,25 @@ from swarm_manager.core.data.mounts import local_data, local_mounts, local_volum
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 
 
 def node_with_folders(view: View, task: Task) -> str:
     """The node on which the task's predecessor found the paths that it binds; empty if there is none to go back to."""
     previous = view.tasks.get(task.replaces) if task.replaces and not task.moved else None
+    if not task.replaces:
+        previous = _task_under_former_name(view, task)
     if previous is None or previous.status.state == TASK_STATE_REJECTED:
         return ""
     return previous.node_id if any(mount.type == Mount.TYPE_BIND for mount in task.spec.container.mounts) else ""
+
+
+def _task_under_former_name(view: View, task: Task) -> Task | None:
+    """Return the slot's task in a service that this one replaces. It may write for the first time as it stops."""
+    formers = (other for other in retiring_after(view, task.service_id) if task.service_id in other.retiring.data_heirs)
+    tasks = (old for other in formers for old in view.tasks_of_service(other.id).values())
+    return min((old for old in tasks if old.slot == task.slot and is_live(old)), key=lambda old: old.id, default=None)
 
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
