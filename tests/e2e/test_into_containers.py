@@ -187,3 +187,38 @@ def prepared(swarm: Swarm) -> Swarm:
 def test_each_stream_ends_with_a_sentence_or_goes_on(prepared: Swarm, testbed: Testbed, fault: faults.Fault) -> None:
     with streams.under_way(prepared) as opened:
         fault(opened, testbed)
+
+
+def test_a_command_whose_client_is_gone_leaves_process_one_no_more_than_with_a_plain_engine(web: Swarm) -> None:
+    """Process 1 is `sleep`, which never reaps: the container would list each orphan for good."""
+    web.cli(
+        "service",
+        "create",
+        "--name",
+        "alone",
+        "--constraint",
+        "node.hostname == n5",
+        "--stop-signal",
+        "KILL",
+        IMAGE,
+        "sleep",
+        "999",
+    )
+    node = web.hosts[4]
+    container = node.run(["docker", "ps", "-qf", "name=alone"]).stdout.strip()
+
+    def programs() -> list[str]:
+        listed = node.run(["docker", "exec", container, "ps", "-o", "comm"]).stdout.split()
+        return sorted(listed)
+
+    script = "(echo on; sleep {}) | cat && touch /next"
+    with Command(node, "docker", "exec", container, "sh", "-c", script.format(1)) as plain:
+        plain.wait_for_output()
+    web.wait(lambda: "sh" not in programs(), "the plain engine's command ends", ENDS_WITHIN_S)
+    expected = programs()
+    node.run(["docker", "exec", container, "rm", "-f", "/next"])
+    with Command(web.hosts[0], "swarm-cli", "exec", "alone", "sh", "-c", script.format(1000)) as ours:
+        ours.wait_for_output()
+    web.wait(lambda: programs() == expected, "the command is gone without a trace", ENDS_WITHIN_S)
+    assert "next" not in node.run(["docker", "exec", container, "ls", "/"]).stdout
+    web.cli("service", "rm", "alone")

@@ -149,7 +149,7 @@ async def test_one_that_is_lost_stays_dead_and_can_be_removed(api, nodes, policy
     assert status == 409
     assert "--force-recreate" in answer["message"]
     assert task_ids(nodes) == [first.id]
-    await api.send("POST", "/containers/a/stop")
+    assert (await api.send("POST", "/containers/a/stop"))[0] in (204, 304)
     await api.ok("DELETE", "/containers/a")
 
 
