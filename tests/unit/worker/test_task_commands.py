@@ -92,7 +92,7 @@ async def test_a_pipe_that_fails_without_a_word_is_named_and_its_remedy_works(tm
 
 
 @pytest.mark.parametrize("script", ["exit 1", "set +o pipefail; echo | cat; exit 1", "cat /missing | cat"])
-async def test_no_other_failure_is_told_to_ignore_its_pipe(tmp_path, script):
+async def test_no_other_failure_advises_to_ignore_its_pipe(tmp_path, script):
     with pytest.raises(RefusedError) as refusal:
         await Image(tmp_path, sh="bash").dump("sh", "-c", script)
     assert "+o pipefail" not in str(refusal.value)
