@@ -116,7 +116,7 @@ def stated(keys):
 
 
 @pytest.mark.parametrize("way", ["short form", "long form", "--mount"])
-def test_a_folder_that_nobody_writes_holds_nothing(run, way):
+def test_an_unwritten_folder_holds_nothing(run, way):
     run.world.writes_at = "never"
     WAYS[way].bring(run, PATH)
     run.world.settle()

@@ -1,4 +1,4 @@
-"""Warns of written folders that hold no slot, although nobody has said that any node's will do.
+"""Warns of written folders that hold no slot, although no user has said that any node's will do.
 
 These are the folders of services from before 0.5, and those whose backups are turned off.
 """

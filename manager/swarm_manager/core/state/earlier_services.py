@@ -1,6 +1,6 @@
 """Which services come from an earlier release, and keep its behaviour.
 
-Release 0.4 did not record those of 0.3. In a cluster that it finalized, all services have had its behaviour, and keep that.
+Release 0.4 did not record those of 0.3. In a cluster that it finalized, all services have its behaviour.
 """
 
 from swarm_api.objects_pb2 import Cluster, Service
