@@ -161,6 +161,29 @@ def test_the_dump_of_an_earlier_command_loads_after_a_migration(shop, arguments)
     assert "raftswarm-warning: Another command" in shop.said
 
 
+def test_the_history_of_versioned_tables_comes_back_or_the_dump_warns(shop):
+    if not isinstance(shop, Mariadb):
+        pytest.skip("MySQL has no versioned tables")
+    history = "SELECT cents, row_start, row_end FROM shop.prices FOR SYSTEM_TIME ALL ORDER BY 1"
+    shop.sql("""USE shop; CREATE TABLE prices (cents int) WITH SYSTEM VERSIONING;
+        INSERT INTO prices VALUES (1); UPDATE prices SET cents = 2; UPDATE prices SET cents = 3;""")
+    before = shop.sql(history)
+    dump = shop.dump()
+    assert "raftswarm-warning" not in shop.said
+    shop.load(dump)
+    assert shop.sql(history) == before
+    assert len(before.splitlines()) == 3
+
+    shop.sql("""CREATE TABLE shop.ledger (cents int, since bigint unsigned AS ROW START,
+        until bigint unsigned AS ROW END, PERIOD FOR SYSTEM_TIME (since, until)) WITH SYSTEM VERSIONING;
+        INSERT INTO shop.ledger (cents) VALUES (7);""")
+    dump = shop.dump()
+    assert "raftswarm-warning: The dump lacks the history" in shop.said
+    shop.load(dump)
+    assert shop.sql("SELECT cents FROM shop.ledger") == b"7\n"
+    shop.load(shop.backup)
+
+
 def test_data_outside_the_volumes_are_dumped_with_a_warning_and_not_loaded(shop, monkeypatch):
     shop.assert_needs_its_data_on_a_mount(monkeypatch)
 

@@ -136,6 +136,48 @@ def test_the_archive_of_the_default_database_loads_after_a_migration(shop):
     assert shop.sql("SELECT id, to_regclass('notes') FROM rows; DROP TABLE rows;") == b"1|\n"
 
 
+NEEDS_A_PATH = r"""
+CREATE DATABASE places;
+ALTER DATABASE places SET search_path = own, public;
+\c places
+CREATE SCHEMA "Other tools";
+CREATE SCHEMA own;
+CREATE EXTENSION unaccent SCHEMA "Other tools";
+CREATE EXTENSION earthdistance SCHEMA public CASCADE;
+SET search_path = own, public, "Other tools";
+CREATE FUNCTION own.suffix() RETURNS text IMMUTABLE LANGUAGE sql AS $$SELECT '!'$$;
+CREATE FUNCTION public.suffix() RETURNS text IMMUTABLE LANGUAGE sql AS $$SELECT '?'$$;
+CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT unaccent($1) || suffix()';
+CREATE TABLE towns (name text CHECK (plain(name) > ''), north float, key text GENERATED ALWAYS AS (plain(name)) STORED);
+INSERT INTO towns VALUES ('Genève', 46.2);
+CREATE INDEX ON towns (plain(name));
+CREATE INDEX ON towns USING gist (ll_to_earth(north, 0));
+CREATE MATERIALIZED VIEW keys AS SELECT plain(name) FROM towns;
+"""
+
+
+@pytest.mark.parametrize("command", ["", pytest.param("pg_dump --format=custom places", marks=pytest.mark.soak)])
+def test_functions_that_need_the_search_path_load_with_the_same_results(shop, command):
+    shop.sql(NEEDS_A_PATH)
+    before = shop.content()
+    dump = shop.output(command) if command else shop.dump()
+    shop.sql("DROP DATABASE places")
+    shop.load(dump)
+    assert shop.content() == before
+    rows = shop.sql('\\c places\nSET search_path = own, public, "Other tools"; SELECT key FROM towns; TABLE keys')
+    assert rows == b"Geneve!\nGeneve!\n"
+    shop.sql("DROP DATABASE places")
+
+
+def test_a_dump_warns_of_the_settings_that_it_lacks(shop):
+    shop.sql("ALTER SYSTEM SET max_connections = 77")
+    shop.dump()
+    assert "raftswarm-warning: The dump lacks what ALTER SYSTEM" in shop.said
+    shop.sql("ALTER SYSTEM RESET ALL")
+    shop.dump()
+    assert shop.said == ""
+
+
 def test_the_variables_of_clients_do_for_an_image_without_the_official_ones(shop, monkeypatch):
     monkeypatch.setattr(shop, "env", shop.login)
     assert b"CREATE ROLE reports;" in shop.dump()

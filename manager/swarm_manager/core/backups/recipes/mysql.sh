@@ -63,6 +63,21 @@ account_tables() {
         ORDER BY table_name NOT IN ('global_priv', 'user'), 1"
 }
 
+# Print the option that dumps the past rows of MariaDB's versioned tables, or warn that they are left out.
+# With it, the dump of a table that is versioned by transaction ids would fail.
+history_option() {
+    versioned=$(sql -e "SELECT 1 FROM information_schema.tables WHERE table_type = 'SYSTEM VERSIONED' LIMIT 1")
+    [ -n "$versioned" ] || return 0
+    by_transaction=$(sql -e "SELECT 1 FROM information_schema.columns
+        WHERE generation_expression = 'ROW START' AND data_type = 'bigint' LIMIT 1")
+    option=$(if_known "$dumper" --dump-history)
+    if [ -n "$option" ] && [ -z "$by_transaction" ]; then
+        printf %s "$option"
+    else
+        warn "The dump lacks the history of versioned tables; it needs MariaDB 10.11, and versions by time."
+    fi
+}
+
 dump() {
     dumper=$(program mariadb-dump mysqldump)
     options="--single-transaction --hex-blob --no-tablespaces $(if_known "$dumper" --set-gtid-purged=OFF)"
@@ -78,6 +93,7 @@ dump() {
     if [ -z "$databases" ]; then
         echo '-- Dump completed'
     else
+        options="$options $(history_option)"
         set -f
         IFS=$NEWLINE
         set -- $databases

@@ -41,6 +41,8 @@ log_in_as() {
 }
 
 dump() {
+    altered=$(sql -c "SELECT 1 FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf'" 2>/dev/null) || :
+    [ -z "$altered" ] || warn "The dump lacks what ALTER SYSTEM has set; put that into the service's command."
     exec pg_dumpall --no-password --clean --if-exists
 }
 
@@ -129,6 +131,25 @@ SKIP_ROWS='/^COPY .* FROM stdin;$/,/^\\\.$/b'
 ENSURE_ROLE='DO $do$BEGIN EXECUTE $$CREATE ROLE \1$$; EXCEPTION WHEN duplicate_object OR reserved_name THEN END$do$;'
 ROLE_NAME='([a-z0-9_]+|"[^"$]+")'
 
+# The heading of an object in a schema. At a database's first one, its schemas and extensions exist.
+IN_A_SCHEMA='^-- (Data for )?Name: .*; Schema: [^-]'
+# A dump empties search_path, but a function in an index or a generated column may need it: use the database's own, and
+# then its other schemas. No client reaches this server. TimescaleDB has to be told when a restore begins and ends.
+BEGIN_DATABASE="DO \$do\$DECLARE home name; BEGIN \
+    FOR home IN SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace \
+                 WHERE extname = 'timescaledb' \
+    LOOP EXECUTE format('SELECT %I.timescaledb_pre_restore()', home); END LOOP; \
+    PERFORM set_config(name, concat_ws(',', 'pg_catalog', nullif(reset_val, ''), ( \
+                SELECT string_agg(quote_ident(nspname), ',' ORDER BY nspname <> 'public', oid) FROM pg_namespace \
+                 WHERE nspname !~ '^(pg_|information_schema\$)')), false) \
+       FROM pg_settings WHERE name = 'search_path' AND setting = ''; \
+END\$do\$;"
+END_DATABASE="DO \$do\$DECLARE home name; BEGIN \
+    FOR home IN SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace \
+                 WHERE extname = 'timescaledb' AND current_setting('timescaledb.restoring', true) = 'on' \
+    LOOP EXECUTE format('SELECT %I.timescaledb_post_restore()', home); END LOOP; \
+END\$do\$;"
+
 # Passwords are held back until the end, because psql logs in again for each database.
 # A background worker such as pg_cron's is back in the database postgres by the time that the dump drops it.
 adapt_cluster_dump() {
@@ -142,9 +163,13 @@ adapt_cluster_dump() {
                 s/ PASSWORD '[^']*'//
             }
         }
+        /^\\\\connect /,/$IN_A_SCHEMA/ {
+            /$IN_A_SCHEMA/s/^/$BEGIN_DATABASE/
+        }
+        /^\\\\connect /s/^/$END_DATABASE/
         s/^DROP DATABASE (IF EXISTS )?postgres;\$/ALTER DATABASE postgres ALLOW_CONNECTIONS false; $end_sessions &/
         /^-- PostgreSQL database cluster dump complete\$/ {
-            s/.*/SET default_transaction_read_only = off; SELECT '$END_MARK';/
+            s/.*/SET default_transaction_read_only = off; $END_DATABASE SELECT '$END_MARK';/
             G
         }"
 }
@@ -156,7 +181,11 @@ adapt_database_dump() {
         1,/^-- (Data for )?Name: / {
             /^(DROP|ALTER) /d
         }
-        s/^-- PostgreSQL database dump complete\$/SELECT '$END_MARK';/
+        1,/$IN_A_SCHEMA/ {
+            /$IN_A_SCHEMA/i\\
+$BEGIN_DATABASE
+        }
+        s/^-- PostgreSQL database dump complete\$/$END_DATABASE SELECT '$END_MARK';/
         /^-- Name: /h
         /^-- Name: .*; Owner: [^-\"\$][^\"\$;]*\$/ {
             s/.*; Owner: (.*)/\"\\1\"/
