@@ -86,7 +86,12 @@ class Story:
         sql(self.n2, "create role reports; grant select on orders to reports")
         in_task(self.n2, "web", "sh", "-c", "mkdir /uploads/photos; seq 99999 > /uploads/photos/1.jpg")
         listed = self.follow(f"{BACK_UP}#back-up-your-data", self.n1, 1)
-        assert re.findall(r"^(shop_\w+) .* ok\b", listed, re.MULTILINE) == ["shop_data", "shop_uploads"]
+        assert re.search(r"^shop_uploads .* ok\b", listed, re.MULTILINE)
+
+        def has_loaded():
+            return self.swarm.ask("backups", "ls", "shop_data")[0]["verdict"]["state"] == "ok"
+
+        self.swarm.wait(has_loaded, "the default test of the first dump", DEADLINE_S)
 
         in_task(self.n2, "web", "sh", "-c", f"printf '{PHOTO}' > /uploads/photos/1.jpg")
         assert "doubtful" in self.swarm.cli("backups", "run", "shop_uploads").stderr

@@ -106,8 +106,10 @@ class BackupRestoresRpcs(ServicerBase):
             for series in chosen:
                 if name_of(series) in names or (not names and _may_update(view, series)):
                     require(view, ["update"], VOLUME.noun, series.spec.owner)
-                    reply.test_ids[series.id] = series.test.id or new_id()
-                    if not series.test.id:
+                    # A default test is replaced: it may be of an older dump, and may end without a result.
+                    joined_id = "" if series.test.is_default else series.test.id
+                    reply.test_ids[series.id] = joined_id or new_id()
+                    if not joined_id:
                         changes.update(with_test(view, series, reply.test_ids[series.id]))
             if not reply.test_ids:
                 raise RefusedError("There is no backup to test; take one first.")

@@ -188,9 +188,11 @@ def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder)
             del after[:]
             after.extend(record for record in before if record.target_id != target.id)
         is_written = series.HasField("run") and target_of(view, series.run.policy) == target
-        if is_written or (changed != series and (is_restoring(series) or series.test.id)):
+        is_tested = series.test.id and not series.test.is_default
+        if is_written or (changed != series and (is_restoring(series) or is_tested)):
             raise RefusedError(f"A backup or restore of {name_of(series)} is under way; wait for its end.")
         if changed != series:
+            changed.test.id = ""  # a default test gives way
             if checked_targets(view, changed):
                 changed.check.ended_s = 0  # its findings may be of these targets, and stand until it is repeated
             else:

@@ -40,6 +40,7 @@ from swarm_manager.core.backups.policies import (
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.state_copies import awaits_state, lagging_target
 from swarm_manager.core.backups.timing import due_s
+from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.backups.unprotected import unprotected_data
 from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.cluster.stored_images import image_backups
@@ -78,6 +79,7 @@ class BackupsRpcs(ServicerBase):
             status = reply.backups.add(
                 series=series, verdict=verdict.judgement, remedy=verdict.remedy, last_good=verdict.last_good
             )
+            status.loaded_s = last_loaded_s(series.test)
             status.awaits_state = awaits_state(view, series)
             if (lagging := lagging_target(view, series)) and not status.awaits_state:
                 status.state_warning = (

@@ -25,6 +25,7 @@ from swarm_api.spec._disconnect import MAX_TIMEOUT_S
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
+from swarm_manager.core.backups.default_tests import RETRY_S, put_off
 from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
@@ -50,6 +51,7 @@ _TASK_TIMEOUT_S = 900.0  # for tasks to stop, or to get their image and start
 _DISCONNECT_TIMEOUT_S = MAX_TIMEOUT_S + _TASK_TIMEOUT_S  # for tasks to stop on a node that is cut off
 _RESTART_TIMEOUT_S = 120.0
 _POLL_INTERVAL_S = 0.1
+_KILLED_FIRST = 1000  # when the node runs out of memory
 _ATTEMPTS = 30  # one a second: a node takes a moment to restart, or to find a new leader
 
 
@@ -80,6 +82,9 @@ class RestoreJobs:
 
     async def test(self, series: BackupSeries) -> None:
         """Have a node read the backup: the one with the data if it is up, as it may know them anyway."""
+        if series.test.is_default:
+            await self._default_test(series)
+            return
         for _ in range(_ATTEMPTS):
             view, why = self.store.snapshot, ""
             node_id = series.spec.node_id
@@ -97,8 +102,27 @@ class RestoreJobs:
 
         def note(current: BackupSeries) -> None:
             if current.test.id == series.test.id:
-                end_test(current, int(self.wall_s()), why)
-                current.test.was_loaded = was_loaded
+                end_test(current, int(self.wall_s()), why, was_loaded=was_loaded)
+
+        await change_series(self.store, self.term, [series.id], note)
+
+    async def _default_test(self, series: BackupSeries) -> None:
+        """Try once. Only the node's refusal is a result: anything else says nothing of the dump."""
+        why, was_loaded, is_obstacle = "", False, False
+        try:
+            was_loaded = await self._test_on(series.spec.node_id, series)
+        except (RestoreError, ManagerError, ResticError) as error:
+            why, answer = str(error)[:MAX_PROBLEM_LENGTH], error.__cause__
+            is_obstacle = not isinstance(answer, StatusError) or answer.code != grpc.StatusCode.FAILED_PRECONDITION
+
+        def note(current: BackupSeries) -> None:
+            if current.test.id != series.test.id:
+                return
+            if is_obstacle:
+                current.test.obstacle = why
+            else:
+                end_test(current, int(self.wall_s()), why, was_loaded=was_loaded)
+            put_off(current.test, int(self.wall_s()), RETRY_S)
 
         await change_series(self.store, self.term, [series.id], note)
 
@@ -113,6 +137,9 @@ class RestoreJobs:
         task_id = new_id()
         request = StageRestoreRequest(id=read.id, is_test=True, loaders=[loader.as_sent(view, task_id)])
         request.loaders[0].task.spec.container.env.append("SWARM_TEST_RESTORE=1")  # a replica must start alone
+        if series.test.is_default:
+            request.is_default_test = True
+            request.loaders[0].task.spec.container.oom_score_adj = _KILLED_FIRST
         part = request.parts.add(repository=read.repository, snapshot=read.snapshot, volume=name_of(series))
         part.load.CopyFrom(loader.command(task_id))
         request.companions.extend(companions_of(view, loader, {part.volume}))

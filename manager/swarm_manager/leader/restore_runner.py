@@ -12,6 +12,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NODE, SERVICE, VOLUME
 
 from swarm_manager.control import backup_repositories
+from swarm_manager.core.backups.default_tests import default_test_changes, is_steady
 from swarm_manager.core.backups.policies import Covered, backup_inputs, covered_copies, is_restoring
 from swarm_manager.core.backups.restores import nodes_given_up, with_stops
 from swarm_manager.core.backups.timing import until_next_minute_s
@@ -32,6 +33,7 @@ _TESTS_AT_ONCE = 3
 _LOSS_INTERVAL_S = 5.0  # while data are on a lost node
 _BATCH_WINDOW_S = 0.05
 _node_states = Excerpts(NODE, lambda node: node.status.state)
+_steady_services = Excerpts(SERVICE, lambda service: is_steady(service) if service.spec.backups else None)
 
 
 @dataclass(slots=True)
@@ -71,13 +73,14 @@ class RestoreRunner:
         changes, now_s = ChangeSetBuilder(now=self.store.clock.read().now), int(self.wall_s())
         due = due_restore(view, copies, new_id(), now_s, ns(changes.now))
         due = due or due_test(view, copies, new_id(), now_s, zone_of)
+        due = due or default_test_changes(view, copies, new_id(), now_s)
         for changed in (*with_stops(view), *nodes_given_up(view, changes.now), *due):
             changes.update(changed)
         return changes
 
 
 def _watched(view: View) -> tuple[object, ...]:
-    return (*backup_inputs(view), _node_states.of(view)) if view.backup_series else ()
+    return (*backup_inputs(view), _node_states.of(view), _steady_services.of(view)) if view.backup_series else ()
 
 
 def _next_restores(view: View, running: set[str]) -> set[str]:
@@ -94,4 +97,4 @@ def _next_restores(view: View, running: set[str]) -> set[str]:
 
 def _next_tests(view: View, running: set[str]) -> list[BackupSeries]:
     asked = (series for series in view.backup_series.values() if series.test.id)
-    return sorted(asked, key=lambda series: series.test.id not in running)[:_TESTS_AT_ONCE]
+    return sorted(asked, key=lambda series: (series.test.is_default, series.test.id not in running))[:_TESTS_AT_ONCE]

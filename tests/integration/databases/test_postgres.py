@@ -194,6 +194,7 @@ def test_a_bad_dump_fails(shop):
     assert "end of file" in shop.failure("load", archive[:-500])
     assert "cut short" in shop.failure("load", shop.backup[: shop.backup.index(b"\n500\n")])
     assert "unique index" in shop.failure("load", shop.backup.replace(b"\n500\n", b"\n501\n"))
+    assert "cut short" not in shop.said
     assert "gzip" in shop.failure("load", gzip.compress(shop.backup)[:-8] + bytes(8))
     shop.load(shop.backup)
 

@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 import pytest
 from swarm_api.node_restores_pb2 import StageRestoreRequest, SwapRestoredRequest
 from swarm_worker.rpc.dump_loads import Loading
-from swarm_worker.tasks.runtime import EngineError
+from swarm_worker.tasks.runtime import EngineError, RefusedError, UnavailableError
 from swarm_worker.volumes.swap import undo_swaps
 
 from tests.snapshots import needs_restic
@@ -121,6 +121,17 @@ def dump_restore(node, load, warnings=()):
 async def test_a_load_that_reaches_no_volume_is_no_restore(backups):  # noqa: F811
     with pytest.raises(EngineError, match="wrote nothing to db"):
         await restore(backups.node, dump_restore(backups.node, lambda _: None))
+
+
+@needs_restic
+async def test_a_default_test_tells_a_lack_of_room_from_a_load_that_fails(backups):  # noqa: F811
+    request = dump_restore(backups.node, lambda _: None)
+    request.is_test = request.is_default_test = True
+    with pytest.raises(RefusedError, match="wrote nothing to db"):
+        await restore(backups.node, request)
+    request.parts[0].snapshot.size_bytes = 2**50
+    with pytest.raises(UnavailableError, match="free disk"):
+        await restore(backups.node, request)
 
 
 @needs_restic

@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import IO, TypeVar
 from weakref import WeakValueDictionary
@@ -24,14 +24,16 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
-from swarm_api.restic.errors import ResticError
+from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.engine.calls import loaders, system
+from swarm_worker.errors import CallError
 from swarm_worker.rpc.backups import BackupRpcs
 from swarm_worker.rpc.dump_loads import DumpLoads, Loading, StartAgainError, container_name
 from swarm_worker.rpc.volumes import explained
+from swarm_worker.tasks.headroom import NoRoomError, keeping_headroom, room_at
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 from swarm_worker.tasks.scratch import Scratch, folder_in, machine_path
 from swarm_worker.volumes.data_folders import (
@@ -67,6 +69,7 @@ class _Restore:
     folders: dict[str, Path] = field(default_factory=dict)  #: the present files, by the name of the data
     loadings: list[Loading] = field(default_factory=list)
     work: asyncio.Task[None] | None = None
+    has_all_it_needs: bool = False  #: the images and the dumps are on this node
 
     @property
     def parts(self) -> dict[str, RestoreSnapshotRequest]:
@@ -147,8 +150,11 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         if earlier is not None:
             await uninterrupted(_ended(earlier))
         async with AsyncExitStack() as stack:
+            if request.is_default_test:
+                stack.enter_context(_telling_obstacles(restore))
             stack.enter_context(explained(request.parts[0].volume, "restored"))
             if request.is_test:
+                await self._guard_test(restore, stack)
                 await self._find_folders(restore)
             else:
                 await self._reserve_folders(restore, stack)
@@ -162,9 +168,19 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                     if part.load.task_id == loader.task.id:
                         restore.progress.activity = f"Reading the dump of {part.volume}."
                         loading.dumps.append((part, await self._fetched_dump(part, stack)))
+            restore.has_all_it_needs = True
             while True:
                 with suppress(StartAgainError):
                     return await self._attempt(restore)
+
+    async def _guard_test(self, restore: _Restore, stack: AsyncExitStack) -> None:
+        """Watch the folder that gets the dump, and the one above with the scratch files: each may be a disk."""
+        volumes = await self._volumes_folder()
+        dump_bytes = sum(part.snapshot.size_bytes for part in restore.request.parts)
+        is_default = restore.request.is_default_test
+        for folder in (volumes, volumes.parent):
+            guard = keeping_headroom(partial(room_at, folder), dump_bytes, is_default=is_default)
+            await stack.enter_async_context(guard)
 
     async def _find_folders(self, restore: _Restore) -> None:
         for name in restore.names:
@@ -301,6 +317,21 @@ def _with_advice(advice: str) -> Iterator[None]:
         yield
     except RefusedError as error:
         raise RefusedError(f"{error} {advice}".strip()) from error
+
+
+@contextmanager
+def _telling_obstacles(restore: _Restore) -> Iterator[None]:
+    """Turn the errors that say nothing of the dump or its load into UnavailableError."""
+    try:
+        yield
+    except ResticError as error:
+        if error.cause in (Cause.DAMAGED, Cause.NO_SNAPSHOT):
+            raise
+        raise UnavailableError(str(error)) from error
+    except (EngineError, CallError) as error:
+        if restore.has_all_it_needs and not isinstance(error, NoRoomError | CallError):
+            raise
+        raise UnavailableError(str(error)) from error
 
 
 def _judge_load(loading: Loading, scratches: dict[str, Scratch]) -> None:

@@ -44,6 +44,9 @@ def ls(volumes: tuple[str, ...]) -> None:
 
 def _summary(listed: ListBackupsResponse) -> Table:
     details = [Column(title, rank=rank) for rank, title in enumerate(("KEPT", "SIZE", "TARGET", "NEXT"), 1)]
+    has_dumps = any(status.last_good.is_dump for status in listed.backups)
+    if has_dumps:
+        details.append(Column("LAST LOADED"))
     table = Table([Column("VOLUME"), Column("NODE"), Column("LAST BACKUP"), *details, Column("STATE", may_wrap=True)])
     for status in listed.backups:
         series = status.series
@@ -56,10 +59,19 @@ def _summary(listed: ListBackupsResponse) -> Table:
             size(latest.size_bytes) if latest.snapshot_id else "-",
             status.policy.target or listed.target_names.get(latest.target_id, "-"),
             minute(Timestamp(seconds=status.next_s)) or "-",
+            *([_last_loaded(status)] if has_dumps else []),
             _state(status),
             of=status,
         )
     return table
+
+
+def _last_loaded(status: BackupStatus) -> str:
+    if not status.last_good.is_dump:
+        return "-"
+    test = status.series.test
+    loaded_s = test.ended_s if test.was_loaded else status.loaded_s  # managers of 0.4 send only the former
+    return ago(Timestamp(seconds=loaded_s)) or "never"
 
 
 def _state(status: BackupStatus) -> str:

@@ -5,7 +5,7 @@ from shlex import quote
 import click
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
-from swarm_api.spec.backups import DEFAULT_POLICY
+from swarm_api.spec.backups import DEFAULT_POLICY, set_tests
 from swarm_api.specs_pb2 import BackupRetention, ClusterSpec
 from swarm_api.syntax.retention import parse_retention, retention_text
 from swarm_api.text._backup_remarks import remarks_on
@@ -72,7 +72,7 @@ def _place(series: BackupSeries) -> str:
 @click.option("--schedule", metavar="CRON", help="When backups are taken.")
 @click.option("--timezone", "--time-zone", "time_zone", metavar="ZONE", help="Time zone of the schedules.")
 @click.option("--keep", type=parse_retention, metavar="RULES", help="Which backups stay: 7, or daily=7,weekly=4.")
-@click.option("--test", "test_schedule", metavar="CRON", help="When test restores run.")
+@click.option("--test", "test_schedule", metavar="CRON", help="When test restores run, or never.")
 @click.option("--off", is_flag=True, help="Back up only data that have x-backup.")
 def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> None:
     """Show or set the backups of all data without x-backup.
@@ -85,7 +85,10 @@ def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> Non
 
     def change(spec: ClusterSpec) -> None:
         for field, text in given.items():
-            setattr(spec.backup, field, text)
+            if field == "test_schedule":
+                set_tests(spec.backup, text)
+            else:
+                setattr(spec.backup, field, text)
         if keep:
             spec.backup.keep.CopyFrom(keep)
         if off:
@@ -101,4 +104,5 @@ def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> Non
     echo(f"Target:   {policy.target or 'the first that was added'}")
     echo(f"Schedule: {policy.schedule or DEFAULT_POLICY.schedule} ({policy.time_zone or 'UTC'})")
     echo(f"Keep:     {retention_text(policy.keep) or retention_text(DEFAULT_POLICY.keep)}")
-    echo(f"Test:     {policy.test_schedule or 'never'}")
+    unscheduled = "never" if policy.never_tested else "weekly for the dumps of a 'database', else never"
+    echo(f"Test:     {policy.test_schedule or unscheduled}")

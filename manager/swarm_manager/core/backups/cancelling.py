@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 
+from swarm_manager.core.backups.default_tests import DAY_S, put_off
 from swarm_manager.core.backups.moments import job_id
 from swarm_manager.core.backups.restores import end
 from swarm_manager.core.backups.runs import fail
@@ -35,6 +36,9 @@ def cancel(series: BackupSeries, ids: Collection[str], now_s: int) -> list[str]:
         end(series.restore, now_s, CANCELLED)
         effects.append(f"Cancelled the restore of {series.restore.volume}.")
     if series.test.id in ids:
-        end_test(series, now_s, CANCELLED)
+        if series.test.is_default:  # no one waits for its result, so there is no failure to report
+            put_off(series.test, now_s, DAY_S)
+        else:
+            end_test(series, now_s, CANCELLED)
         effects.append(f"Cancelled the test restore of {name_of(series)}.")
     return effects

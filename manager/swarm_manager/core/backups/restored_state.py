@@ -27,7 +27,9 @@ def settled(view: View, now_s: int) -> Iterator[Stored]:
             yield changed
     for series in map(copy_of, view.backup_series.values()):
         series.ClearField("run")
-        if series.test.id:
+        if series.test.is_default:  # the last result stands
+            series.test.id = ""
+        elif series.test.id:
             series.ClearField("test")
         if is_restoring(series):
             end(series.restore, now_s, _INTERRUPTED)

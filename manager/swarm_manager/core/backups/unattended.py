@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_restore_state_pb2 import BackupRestore, BackupTest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
@@ -90,17 +90,28 @@ def due_test(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, z
     return []
 
 
-def end_test(series: BackupSeries, now_s: int, why: str = "") -> None:
+def last_loaded_s(test: BackupTest) -> int:
+    """Return when a test last loaded a dump, or 0. Managers of 0.4 note only how the latest test ended."""
+    return test.ended_s if test.was_loaded else test.loaded_s
+
+
+def end_test(series: BackupSeries, now_s: int, why: str = "", *, was_loaded: bool = False) -> None:
     """End the test; with a reason, as failed."""
+    series.test.loaded_s = now_s if was_loaded else last_loaded_s(series.test)
+    for record in series.records:
+        if was_loaded and record.snapshot_id == series.test.snapshot_id:
+            series.test.loaded_bytes = record.size_bytes
     series.test.id = ""
     series.test.ended_s = now_s
     series.test.error = why
-    series.test.was_loaded = False
+    series.test.obstacle = ""
+    series.test.was_loaded = was_loaded
 
 
 def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:
     """Return the series with a test of its last good backup, or of its latest if none is good."""
     changed = copy_of(series)
     changed.test.id = test_id
+    changed.test.is_default = False
     changed.test.snapshot_id = (last_good(view, series) or series.records[-1]).snapshot_id
     return changed

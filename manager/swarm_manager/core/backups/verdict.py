@@ -21,11 +21,13 @@ from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.backups.cancelling import CANCELLED
+from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S, runs_default_tests
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
-from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
+from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.state_copies import awaits_state
 from swarm_manager.core.backups.timing import overdue_s
+from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.schedule.copy_backups import last_good
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones
@@ -73,6 +75,7 @@ def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s:
         *_of_repository(series),
         *_of_targets(view, series, policy, good),
         *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
+        *_of_loads(view, series, policy, good, now_s),
     ]
     return Verdict(_judgement(view, series, faults, good), faults, good)
 
@@ -168,6 +171,25 @@ def _of_schedule(
             cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",
         )
         yield Fault("other data", "The data were replaced after the last good backup.", remedy, SEVERITY_WARNING)
+
+
+def _of_loads(
+    view: View, series: BackupSeries, policy: BackupPolicy | None, good: BackupRecord | None, now_s: int
+) -> Iterator[Fault]:
+    """Judge a database whose dumps have never loaded, or whose default tests have been put off for over a day."""
+    test = series.test
+    if policy is None or not policy.database or policy.never_tested or not runs_default_tests(view):
+        return
+    if good is None or not good.is_dump or test.error:
+        return
+    loaded_s = last_loaded_s(test)
+    due_s = loaded_s + INTERVAL_S if loaded_s else series.since_s
+    obstacle = test.obstacle if has_default_tests(policy) else ""
+    if obstacle and now_s > due_s + DAY_S:
+        title = f"The dump of {_place(series)} cannot be tested"
+        yield Fault("untested", obstacle, _again("test", series), SEVERITY_WARNING, "backup_test_failed", title)
+    elif not loaded_s:
+        yield Fault("untested", f"No dump has been loaded yet. {obstacle}".rstrip(), severity=SEVERITY_NONE)
 
 
 def _place(series: BackupSeries) -> str:

@@ -28,5 +28,6 @@ def _outcomes(old: BackupSeries, new: BackupSeries) -> Iterator[tuple[str, str]]
         else:
             action = "restore" if restore.ended_s else "restore-start"
             yield action, f"snapshot {restore.snapshot_id} to {restore.volume}"
-    if old.test.id and not test.id:
+    was_put_off = test.is_default and test.ended_s == old.test.ended_s
+    if old.test.id and not test.id and not was_put_off:
         yield "test-fail" if test.error else "test", test.error or f"snapshot {test.snapshot_id}"

@@ -147,6 +147,7 @@ class Shop:
         assert self.release().code == 0
         on_loop(self.write_data)
         self.must("backups run")
+        self.must("backups test shop_data")  # else its default test would change the state under a command
         self.must("volume backup --live shop_data data.backup")
 
     def _equip(self, name):

@@ -111,7 +111,7 @@ refuse_format() {
 
 # Send the SQL that $1 prints to the client $2. Clients take a cut script for a whole one, so it must select END_MARK.
 run_to_the_end() {
-    selected=$(pipe "$1" "$2")
+    selected=$(set -e; pipe "$1" "$2") # BusyBox does not pass -e on, and the client's error would pass for a cut
     case $selected in
     *$END_MARK*) ;;
     *) fail "The dump is cut short; restore another backup" ;;

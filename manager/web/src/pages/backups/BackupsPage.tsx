@@ -44,9 +44,15 @@ const COLUMNS: Column<Row>[] = [
   { title: "State", value: ({ status }) => status.verdict?.state ?? "", cell: (row) => <State row={row} /> },
   secondsColumn("Last good backup", ({ status }) => status.lastGood?.takenS),
   secondsColumn("Next", ({ status }) => status.nextS),
-  secondsColumn("Tested", ({ test }) => test?.endedS),
+  secondsColumn("Test passed", lastPassedS),
   { title: "Actions", kind: "actions", cell: (row) => <Actions row={row} /> },
 ];
+
+/** Of a dump, only a test that has loaded it counts. */
+function lastPassedS({ status, test }: Row) {
+  if (status.lastGood?.isDump) return status.loadedS;
+  return test?.error ? undefined : test?.endedS;
+}
 
 export function BackupsPage() {
   const reading = useQuery(listBackups, {}, WATCHED);
