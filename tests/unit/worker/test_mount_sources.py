@@ -1,5 +1,7 @@
 """What a node says of the folders and volumes that a deploy mounts."""
 
+import errno
+import os
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -46,3 +48,15 @@ def test_a_container_that_moved_gets_no_empty_folder_for_the_files_that_it_read(
         task.replaces = ""
         provide_sources(task, "n2")
         assert Path(folder, "html").is_dir()
+
+
+async def test_a_folder_on_a_failing_disk_does_not_count_as_absent(tmp_path: Path, monkeypatch) -> None:
+    def stat(path, **options):
+        if str(path) == "/srv/failing":
+            raise OSError(errno.EIO, "Input/output error")
+        return os.stat(path, **options)  # noqa: PTH116 - it stands in for that method
+
+    monkeypatch.setattr(Path, "stat", stat)
+    request = InspectMountSourcesRequest(paths=["/srv/failing", "/srv/absent"])
+    found = await Node("n1", tmp_path).service.InspectMountSources(request)
+    assert found.paths == ["/srv/failing"]

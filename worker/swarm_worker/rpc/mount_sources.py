@@ -1,6 +1,7 @@
 """What this node has of the folders and volumes that a deploy mounts."""
 
 import asyncio
+import errno
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -68,10 +69,18 @@ def _inspect_paths(paths: Iterable[str]) -> MountSources:
     for path in paths:
         with suppress(OSError, ValueError):  # the task is rejected with the reason
             real[path] = real_path(path)
-            if on_machine(path).exists():
+            if _may_exist(path):
                 found.paths.append(path)
     # Read last: looking for a path may have made autofs mount it.
     shared = on_shared_file_systems(real.values(), read_mount_table())
     found.shared_paths.extend(path for path in real if real[path] in shared)
     found.found.extend(map(identify_folder, found.paths))
     return found
+
+
+def _may_exist(path: str) -> bool:
+    """A failing disk says nothing about the path, and a deploy must not make the folder on another node for that."""
+    try:
+        return on_machine(path).exists()
+    except OSError as error:
+        return error.errno in (errno.EIO, errno.ESTALE)
