@@ -54,7 +54,7 @@ async def test_a_folder_on_a_failing_disk_does_not_count_as_absent(tmp_path: Pat
     def stat(path, **options):
         if str(path) == "/srv/failing":
             raise OSError(errno.EIO, "Input/output error")
-        return os.stat(path, **options)  # noqa: PTH116 - it stands in for that method
+        return os.stat(path, **options)
 
     monkeypatch.setattr(Path, "stat", stat)
     request = InspectMountSourcesRequest(paths=["/srv/failing", "/srv/absent"])
