@@ -124,14 +124,15 @@ class DumpLoads(BackupHooks):
     async def _other_mount(self, mount: Mount) -> Mount | None:
         """Make no new local volume, and hide one that has other options than the spec, which no policy has judged."""
         if mount.type != Mount.TYPE_VOLUME or not mount.source:
-            return harmless(mount)
+            return await asyncio.to_thread(harmless, mount)
         with suppress(NotFoundError):
             found = await volumes.settings(self._engine, mount.source)
             if dict(found.volume_driver_opts) == dict(mount.volume_driver_opts):
-                return harmless(mount)
+                folder = (await volumes.inspect(self._engine, mount.source)).mountpoint
+                return await asyncio.to_thread(harmless, mount, folder)
             return Mount(type=Mount.TYPE_TMPFS, target=mount.target, read_only=True)
         if mount.volume_driver_opts or not is_local(mount):  # its data are elsewhere
-            return harmless(mount)
+            return await asyncio.to_thread(harmless, mount)
         return Mount(type=Mount.TYPE_VOLUME, target=mount.target, inherited=mount.inherited)
 
     async def _ready(self, loading: Loading, name: str) -> Container:
@@ -216,7 +217,8 @@ def _not_started(loading: Loading, container: Container) -> Exception:
     if loading.has_failed_to_start:
         return RefusedError(
             f"Service {loading.service} does not start, even without data: {_failure(container)}. "
-            "If a deploy broke it, roll that back and restore again."
+            "If a deploy broke it, roll that back and restore again. If it needs other files next to its data, such as "
+            "its settings, mount those separately, for no dump has them."
         )
     loading.has_failed_to_start = True
     return StartAgainError()

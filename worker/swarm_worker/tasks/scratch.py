@@ -4,11 +4,13 @@ import os
 import re
 import stat
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path, PurePath
 
 from swarm_api.files.machine_files import ROOT_VARIABLE, on_machine
-from swarm_api.spec.host_paths import canonical
+from swarm_api.spec.host_paths import canonical, folder_of
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker.tasks.pinned_binds import opened
@@ -16,6 +18,7 @@ from swarm_worker.volumes.reader import fingerprint
 from swarm_worker.volumes.staging import Staging
 
 _TRANSIENT = re.compile(r"/(run|dev/shm)(/.*)?|/(tmp|var/tmp|var/log)")  # what is written there is no data
+_MAX_SEARCHED = 10_000  # entries of a folder, for a socket
 
 
 @dataclass
@@ -91,8 +94,10 @@ def mount_of(folder: Path, mount: Mount) -> Mount:
     return changed
 
 
-def harmless(mount: Mount) -> Mount | None:
-    """Return a mount through which nothing live can be changed; None for a socket or device."""
+def harmless(mount: Mount, volume_folder: str = "") -> Mount | None:
+    """Return a mount through which nothing live can be changed; None for a socket or device. It reads the disk."""
+    if _may_lead_to_server(mount, folder_of(mount) or volume_folder):
+        return Mount(type=Mount.TYPE_TMPFS, target=mount.target, read_only=mount.read_only)
     if mount.type == Mount.TYPE_BIND:
         source = on_machine(mount.source)
         is_transient = not mount.read_only and bool(_TRANSIENT.fullmatch(canonical(mount.source)))
@@ -104,3 +109,17 @@ def harmless(mount: Mount) -> Mount | None:
     changed.CopyFrom(mount)
     changed.read_only |= bool(data_name(mount) or mount.volume_driver_opts)
     return changed
+
+
+def _may_lead_to_server(mount: Mount, folder: str) -> bool:
+    """Say whether a folder has a socket, or is made for one. A load would reach the live server also read-only."""
+    if not data_name(mount) or (mount.type == Mount.TYPE_BIND and not on_machine(folder).is_dir()):
+        return False
+    is_for_sockets = mount.volume_driver_opts.get("type") == "tmpfs" or _TRANSIENT.fullmatch(canonical(mount.target))
+    if is_for_sockets and not mount.read_only:
+        return True
+    patterns = ("*", "*/*") if folder else ()
+    with suppress(OSError):
+        entries = (entry for pattern in patterns for entry in on_machine(folder).glob(pattern))
+        return any(entry.is_socket() for entry in islice(entries, _MAX_SEARCHED))
+    return False
