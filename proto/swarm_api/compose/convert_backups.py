@@ -4,6 +4,7 @@ from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 
+from swarm_api.compose._databases import DATABASES
 from swarm_api.compose.load import Project
 from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.section import Section, Warnings, scalar_text
@@ -18,14 +19,6 @@ from swarm_api.text.similar_names import closest
 BACKUP_KEY = "x-backup"
 _TELLING_KEYS = ("target", "schedule", "timezone", "keep", "consistency", "test", "restore_after", "timeout", *COMMANDS)
 _KEYS = (*_TELLING_KEYS, "replicated", "database")  # other tools have a key `database` too, so only its value tells
-_DATABASES = {
-    "postgres": BackupPolicy.DATABASE_POSTGRES,
-    "postgresql": BackupPolicy.DATABASE_POSTGRES,
-    "mysql": BackupPolicy.DATABASE_MYSQL,
-    "mariadb": BackupPolicy.DATABASE_MYSQL,
-    "redis": BackupPolicy.DATABASE_REDIS,
-    "valkey": BackupPolicy.DATABASE_REDIS,
-}
 
 
 def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, warnings: Warnings) -> None:
@@ -63,6 +56,8 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
         users = project.volume_users.get(source, [])
         if runner not in users and (runner or len(users) > 1):
             raise section.error(f"set 'service' to the one that runs its commands: {', '.join(users[:10])}")
+        if runner and runner not in project.services and project.defined[runner].get("profiles"):
+            warnings.add((*section.position, "service"), f"makes no backup unless the profile of {runner} is deployed.")
         if short not in ([runner] if runner else users):
             return
     spec.backups.add(path=path, policy=policy)
@@ -90,7 +85,7 @@ def _meant_value(value: Any) -> str:
         words += value if len(value) == 1 else ()
     else:
         words = value if isinstance(value, list) else [value]
-    known = (*_DATABASES, "true") if isinstance(value, str) else _DATABASES
+    known = (*DATABASES, "true") if isinstance(value, str) else DATABASES
     found = (closest(word[:50].lower(), known) for word in words[:10] if isinstance(word, str))
     return next(filter(None, found), "")
 
@@ -136,16 +131,16 @@ def _text(value: Any) -> str:
 
 
 def _is_database(value: Any) -> bool:
-    return isinstance(value, str) and value.lower() in _DATABASES
+    return isinstance(value, str) and value.lower() in DATABASES
 
 
 def _database(value: Any) -> "BackupPolicy.Database.ValueType":
     word = _text(value).lower()
-    if word not in _DATABASES:
+    if word not in DATABASES:
         raise ValueError(
             f"{word[:50]!r} is no known kind of database; write postgres, mysql or redis, or use 'dump' and 'load'"
         )
-    return _DATABASES[word]
+    return DATABASES[word]
 
 
 def _switch(value: Any) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from swarm_api.compose._databases import DATABASES
 from swarm_api.compose.reader import Override, Position, Reset, without_tags
 from swarm_api.compose.route_entries import ROUTES_KEY, entry_identity
 from swarm_api.compose.section import host_entries, pairs
@@ -19,6 +20,7 @@ _COMMANDS = frozenset({"command", "entrypoint"})
 _REPLACED = _COMMANDS | {"test"}
 _PAIRS = frozenset({"environment", "labels", "sysctls", "annotations", "driver_opts", "args"})
 _NAMES = frozenset({"networks", "depends_on"})
+_OWN_METHOD = frozenset({"dump", "load", "before", "after", "consistency"})  # of a backup
 _ONE_OR_MANY = frozenset({"env_file", "label_file", "dns", "dns_search", "tmpfs", ROUTES_KEY})
 
 
@@ -60,6 +62,8 @@ def merge(base: Any, over: Any, position: Position = ()) -> Any:
         return base
     if "x-backup" in position[2:] and isinstance(over, list):  # a command, or rules of retention
         return over
+    if key == "x-backup" and isinstance(over, dict) and _names_database(base) and over.keys().isdisjoint(_OWN_METHOD):
+        base = {"database": base}
     if key == "depends_on" and isinstance(base, dict) and isinstance(over, list):
         over = {str(name): {"condition": "service_started", "required": True} for name in without_tags(over)}
     if key in _PAIRS or (key in _NAMES and (isinstance(base, dict) or isinstance(over, dict))):
@@ -82,7 +86,32 @@ def merge(base: Any, over: Any, position: Position = ()) -> Any:
 
 def _merge_lists(base: list[Any], over: list[Any], key: str) -> list[Any]:
     identity = _IDENTITIES.get(key, str)
+    if key == "volumes":
+        earlier = {identity(item): item for item in base}
+        over = [_with_backup_of(earlier.get(identity(item)), item) for item in over]
     return list({identity(item): item for item in (*base, *over)}.values())
+
+
+def _names_database(value: Any) -> bool:
+    return isinstance(value, str) and value.lower() in DATABASES
+
+
+def _with_backup_of(earlier: Any, mount: Any) -> Any:
+    """Keep the backup of a mount that a later file repeats. Another source has other data."""
+    if not isinstance(earlier, dict) or "x-backup" not in earlier:
+        return mount
+    long_form, kind = mount, earlier.get("type", "volume")
+    for suffix, keys in (("", {}), (":rw", {"read_only": False}), (":ro", {"read_only": True})):
+        if mount == f"{earlier.get('source')}:{earlier.get('target')}{suffix}":
+            long_form = {
+                "type": kind,
+                "source": earlier.get("source"),
+                "target": earlier.get("target"),
+                str(kind): {},
+                **keys,
+            }
+    is_same = isinstance(long_form, dict) and long_form.get("source") == earlier.get("source")
+    return {"x-backup": earlier["x-backup"], **long_form} if is_same else mount
 
 
 def _target(item: Any) -> str:

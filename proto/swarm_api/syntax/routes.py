@@ -157,10 +157,14 @@ def set_option(route: Route, key: str, text: str) -> None:
     if group not in HEADER_KEYS:
         for item in _items(key, text):
             _set_value(route, key, item)
-    elif header in GUARDS:
+    elif _letters(header) in map(_letters, GUARDS):
         raise ValueError(f"{header} would be a header here, and guard nothing; put it next to {group}.")
     else:
         getattr(route, group)[header] = text
+
+
+def _letters(key: str) -> str:
+    return re.sub("[-_]", "", key.lower())
 
 
 def _items(key: str, text: str) -> list[str]:

@@ -226,3 +226,36 @@ def test_ten_times_the_recipes_take_ten_times_the_steps(tmp_path):
 
     steps(1)  # fills the caches
     assert steps(100) < 10.5 * steps(10)
+
+
+def overridden(tmp_path, mount, override):
+    files = [tmp_path / "compose.yaml", tmp_path / "override.yaml"]
+    files[0].write_text(f"{{services: {{web: {{image: web, {mount}}}}}, volumes: {{data: {{x-backup: postgres}}}}}}")
+    files[1].write_text(override)
+    (spec,) = convert(load(list(map(str, files)), environ={}, name="shop"), "shop").request.services
+    return spec.backups[0].policy
+
+
+def test_an_override_of_the_schedule_keeps_the_recipe(tmp_path):
+    policy = overridden(tmp_path, DATA, "volumes: {data: {x-backup: {schedule: '@hourly'}}}")
+    assert policy.database == policy.DATABASE_POSTGRES
+    assert policy.schedule == "@hourly"
+
+
+@pytest.mark.parametrize("mount", ["'data:/data'", "'data:/data:rw'", "{type: volume, source: data, target: /data}"])
+def test_an_override_that_repeats_a_mount_keeps_its_backup(tmp_path, mount):
+    policy = overridden(tmp_path, BACKUP % "schedule: '@hourly'", f"services: {{web: {{volumes: [{mount}]}}}}")
+    assert policy.schedule == "@hourly"
+
+
+def test_a_backup_by_a_service_that_is_not_deployed_is_named(tmp_path):
+    services = f"web: {{image: web, {DATA}}}, dumper: {{image: web, profiles: [tools], {DATA}}}"
+    volumes = "data: {x-backup: {service: dumper, dump: cat /data/rows}}"
+    (tmp_path / "compose.yaml").write_text(f"{{services: {{{services}}}, volumes: {{{volumes}}}}}")
+    warnings = convert(load([str(tmp_path / "compose.yaml")], environ={}, name="shop"), "shop").warnings
+    assert "makes no backup unless the profile of dumper" in " ".join(warnings)
+
+
+def test_a_guard_among_the_headers_is_refused_in_any_spelling(converted):
+    with pytest.raises(ComposeError, match="guard nothing"):
+        converted(ROUTE % "response_headers: {allowed-addresses: 10.0.0.0/8}")
