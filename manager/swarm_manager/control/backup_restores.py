@@ -28,6 +28,7 @@ from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
 from swarm_manager.core.backups.anonymous import unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings
+from swarm_manager.core.backups.inner_folders import inner_folders
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment, skipped_moments
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
@@ -191,6 +192,7 @@ class _Plan:
         if request.volume and not request.together:
             self._refuse_unnamed()
         if not request.as_name:
+            self._mind_inner_folders()
             records = {planned.series_id: planned.record for planned in reply.restores}
             reply.warnings.extend(mismatch_warnings(self._view, records))
         reply.is_harmless = bool(request.as_name) and not request.force
@@ -215,6 +217,26 @@ class _Plan:
             )
             cause = f"A restore of {named.volume} would also set back {first_few(set_back)}"
             raise RefusedError(f"{cause}, as they were backed up at one moment", remedy)
+
+    def _mind_inner_folders(self) -> None:
+        """Refuse to overwrite other data that lie in a restored folder, or else warn of that."""
+        view, planned = self._view, self._reply.restores
+        restored = {one.volume for one in planned}
+        for outer in (one for one in planned if one.overwrites):
+            inner = [name for name in inner_folders(view, outer.volume, outer.node_name) if name not in restored]
+            if not inner:
+                continue
+            seen = [name for name in inner if sees(view)(view.named(VOLUME, name) or Volume())]
+            cause = f"A restore of {outer.volume} also sets back {first_few(seen) if seen else 'other data'} inside it"
+            if not self._request.together:
+                remedy = Remedy(
+                    action="Restore them together, or restore into a new volume and copy what you need.",
+                    cli="add --together, or restore into a new volume with --as NAME",
+                    rpc="RestoreBackups",
+                    field="together",
+                )
+                raise RefusedError(cause, remedy)
+            self._reply.warnings.append(f"{cause}.")
 
     def _refuse_unconfirmed(self) -> None:
         request, reply = self._request, self._reply

@@ -68,7 +68,19 @@ async def _delete(restic: Restic, ids: Collection[str]) -> None:
         if not await _incomplete(restic, [snapshot_id]) and await _passes(restic.read_through(snapshot_id)):
             raise ResticError(Cause.READ_FAILED, f"snapshot {snapshot_id} seemed damaged, and is whole")
     await restic.forget(ids)
-    await restic.run("prune", "--quiet", "--max-unused=0")  # a new backup would reuse bad data that stayed
+    try:
+        await restic.run("prune", "--quiet", "--max-unused=0")  # a new backup would reuse bad data that stayed
+    except ResticError as error:
+        if error.cause is Cause.DAMAGED:
+            await _refuse_broken_snapshots(restic)
+        raise
+
+
+async def _refuse_broken_snapshots(restic: Restic) -> None:
+    files = (await restic.run("list", "--no-lock", "--quiet", "snapshots")).decode().split()
+    readable = tuple(snapshot.id for snapshot in await restic.snapshots())
+    if broken := [name for name in files if not name.startswith(readable)]:
+        raise ResticError(Cause.BROKEN_SNAPSHOT, f"snapshots/{min(broken)}")
 
 
 async def _check(restic: Restic, *options: str) -> None:

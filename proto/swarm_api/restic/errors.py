@@ -33,6 +33,10 @@ class Cause(enum.Enum):
     NO_REPOSITORY = "The target has no such repository", "check its address; a folder must be shared by all nodes"
     NO_SNAPSHOT = "The backup is no longer in the target", "choose another one"
     DAMAGED = "The backup is damaged in the target", "choose another one, and run 'restic check --read-data'"
+    BROKEN_SNAPSHOT = (
+        "restic cannot delete a snapshot whose own file is damaged",
+        "move that file out of the repository, and repair again",
+    )
     READ_FAILED = "The target failed to answer a read", "try again later, and check the target if this lasts"
     OTHER_PLACE = (
         "The target is not the one that was added",
