@@ -21,6 +21,13 @@ def stat(pid: int) -> Stat:
     return Stat(state=fields[0].decode(), start_time=int(fields[19]))
 
 
+def is_in_background(pid: int) -> bool:
+    """Say whether a process has a terminal, which another group of processes has at present."""
+    fields = _stat_fields(pid)
+    group, foreground_group = int(fields[2]), int(fields[5])
+    return foreground_group > 0 and foreground_group != group
+
+
 def age_s(pid: int) -> float:
     """Return how long ago a process started."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) - stat(pid).start_time / os.sysconf("SC_CLK_TCK")

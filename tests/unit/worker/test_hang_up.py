@@ -3,8 +3,10 @@
 There, process 1 gets no orphan, and no line of a script runs before the line above it has finished.
 """
 
+import asyncio
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -93,6 +95,26 @@ async def test_what_was_started_to_outlive_the_command_runs_on(tmp_path: Path, d
     _, orphans = await ended(["sh", "-c", f"{daemon} & wait"], tmp_path)
     os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert orphans == ["running"]
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+def test_a_shell_stays_with_its_jobs_in_the_background(tmp_path: Path, shell: str) -> None:
+    ours, terminal = os.openpty()
+    command = ["env", "--default-signal", "setsid", "--ctty", shell, "-i"]
+    with (
+        subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal) as process,
+        os.fdopen(ours) as output,
+    ):
+        os.write(ours, b"sleep 100 | cat & sh -c 'echo pid=$$; exec sleep 100'\n")
+        foreground = next(int(found[1]) for line in output if (found := re.search(r"pid=(\d+)", line)))
+        jobs = set(procfs.children_by_parent()[process.pid]) - {foreground}
+        asyncio.run(hang_up(mark(tmp_path, process.pid)))
+        living = {pid for pid in (process.pid, foreground, *jobs) if not procfs.has_ended(pid)}
+        for pid in living:
+            os.kill(pid, signal.SIGKILL)
+    os.close(terminal)
+    assert len(jobs) == 2
+    assert living == {process.pid, *jobs}
 
 
 async def test_where_nothing_can_be_held_children_still_end_first(tmp_path: Path, monkeypatch) -> None:

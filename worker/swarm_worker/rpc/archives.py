@@ -86,7 +86,7 @@ class ArchiveRpcs(ContainerRpcs):
                 target = await mounts.resolve(start.folder)
                 mounts.check(target)
                 await self._extract(container_id, start, _data(requests, stall), mounts, target)
-                if is_new or not mounts.is_mounted(target):
+                if is_new or not await mounts.is_mounted(start.folder):
                     self._tasks.post(ActedOn(start.task_id, FILES_GIVEN, {}))
                 return PutArchiveResponse()
         except TimeoutError as error:

@@ -7,6 +7,8 @@ Theory of operation
     An orphan goes to the container's process 1.  If that is PostgreSQL, it takes the orphan's death by a signal for a
     crash of its own.  So a process gets its signal only after it has reaped its children.  Meanwhile it is held
     (`held_processes`), or a script would go on to its next line as if the last one had finished.
+
+    A shell with jobs in the background stays, as on a plain engine: at its prompt it would not reap them.
 """
 
 import asyncio
@@ -53,13 +55,14 @@ class _Ending:
         self._held = HeldProcesses()
         self._signal = signal.SIGHUP
         self._signalled: set[int] = set()
+        self._spared: set[int] = set()  # shells with jobs in the background, and the processes above them
         self._offered: set[int] = set()  # zombies whose parents have had their turn to reap them
         self._awaited: dict[int, set[int]] = {}  # of each process that cannot be held, the children that it had first
 
     def run(self, grace_s: float, given_up: threading.Event) -> None:
-        """Return when the first process has ended."""
+        """Return when the first process has ended, or is spared."""
         deadline, pause_s = time.monotonic() + grace_s, _MIN_PAUSE_S
-        while self._is_running() and not given_up.is_set():
+        while self._is_running() and self._first not in self._spared and not given_up.is_set():
             if self._signal == signal.SIGHUP and self._signalled and time.monotonic() > deadline:
                 self._signal, self._signalled = signal.SIGKILL, set()
             progress = len(self._signalled) + len(self._offered)
@@ -79,7 +82,8 @@ class _Ending:
         if pid in self._signalled:
             return
         self._held.hold(pid)
-        children = {child for child in children_of.get(pid, ()) if not self._is_left_alone(child, pid)}
+        staying = {child for child in children_of.get(pid, ()) if child in self._spared or _is_job(child, pid)}
+        children = {child for child in children_of.get(pid, ()) if not self._is_left_alone(child, pid)} - staying
         if pid in self._held.refused:  # a script with a loop always has a new child
             children &= self._awaited.setdefault(pid, children)
         living = {child for child in children if not procfs.has_ended(child)}
@@ -91,6 +95,9 @@ class _Ending:
             self._held.settled()  # a parent cannot reap a child whose end this thread has yet to notice
             self._held.let_reap(pid, children)
             self._offered |= children
+            return
+        if staying:
+            self._spared.add(pid)
             return
         with contextlib.suppress(OSError):
             os.kill(pid, self._signal)
@@ -106,10 +113,18 @@ class _Ending:
             if os.getsid(pid) != os.getsid(parent):  # `su` begins a session too, but passes its output on
                 return procfs.error_output(pid) != procfs.error_output(parent)
             ignored, is_killing = procfs.ignored_signals(pid), self._signal == signal.SIGKILL
-            if os.getpgid(pid) != os.getpgid(parent) and signal.SIGHUP in ignored:  # a job of an interactive shell
+            if os.getpgid(pid) != os.getpgid(parent) and signal.SIGHUP in ignored:  # a job without a terminal
                 return True
             return not is_killing and {signal.SIGHUP, signal.SIGINT} <= ignored  # a script's `&` ignores SIGINT
         return False
+
+
+def _is_job(pid: int, parent: int) -> bool:
+    """Say whether a process runs, or is suspended, in the background of its parent's terminal."""
+    with contextlib.suppress(OSError):
+        has_own_group = os.getsid(pid) == os.getsid(parent) and os.getpgid(pid) != os.getpgid(parent)
+        return has_own_group and procfs.is_in_background(pid) and not procfs.has_ended(pid)
+    return False
 
 
 def _name(pid: int) -> str:

@@ -29,8 +29,9 @@ class MemoryMounts:
     async def resolve(self, path: str, *, follow_last: bool = True) -> PurePosixPath:
         """Return where a path leads. Links are followed only if there is a tmpfs: each name costs a call."""
         whole = _absolute(path)
-        if not self._has_tmpfs:
-            return whole
+        return await self._follow(whole, follow_last=follow_last) if self._has_tmpfs else whole
+
+    async def _follow(self, whole: PurePosixPath, *, follow_last: bool) -> PurePosixPath:
         found, names = PurePosixPath("/"), list(whole.parts[1:])
         while len(names) > (0 if follow_last else 1):
             found /= names.pop(0)
@@ -44,9 +45,10 @@ class MemoryMounts:
         """Return the tmpfs mounts inside a folder."""
         return sorted(target for target, is_tmpfs in self._is_tmpfs.items() if is_tmpfs and folder in target.parents)
 
-    def is_mounted(self, path: PurePosixPath) -> bool:
-        """Say whether a resolved path is in one of the mounts, and so not among the container's own files."""
-        return any(path.is_relative_to(target) for target in self._is_tmpfs)
+    async def is_mounted(self, path: str) -> bool:
+        """Say whether a path leads into one of the mounts, and so not to the container's own files."""
+        real = await self._follow(_absolute(path), follow_last=True) if self._is_tmpfs else _absolute(path)
+        return any(real.is_relative_to(target) for target in self._is_tmpfs)
 
     def check(self, path: PurePosixPath) -> None:
         """Raise RefusedError if the engine cannot see this resolved path."""
