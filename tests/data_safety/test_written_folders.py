@@ -161,6 +161,16 @@ def test_services_that_share_an_empty_folder_see_the_same_files(run, mount):
     assert hosts_of(run, "reader") == hosts_of(run)
 
 
+def test_turning_backups_off_gives_up_no_files(run):
+    WAYS["with backups"].bring(run, PATH)
+    stated("x-backup: false").bring(run, PATH)
+    assert not fails_over(run)
+
+
+def test_a_mount_that_begins_without_backups_is_warned_at_once(run):
+    assert "x-any-node" in " ".join(stated("x-backup: false").bring(run, PATH).warnings)
+
+
 def as_of_0_4(run):
     cluster = copy_of(run.world.snapshot.cluster)
     cluster.services_of_0_4_until.FromSeconds(2**33)

@@ -44,6 +44,7 @@ from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, w
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.unkept_folders import warnings_about
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -207,6 +208,11 @@ class _FolderPlacer:
                 if is_held:
                     self._report(member, path, nodes)
                     chosen.setdefault(path, []).append(nodes)
+            if not nodes and len(member.admitted) > 1:
+                written = {
+                    path for path, writes in member.writes.items() if writes and not _nodes_with(self._shared, path)
+                }
+                self._findings.warnings.extend(warnings_about(self._view, member.service, written - member.used))
             if len(nodes) == 1:
                 self._chooser.give(min(nodes), member.task)
         self._warn_if_apart(chosen)

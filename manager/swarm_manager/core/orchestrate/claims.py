@@ -6,7 +6,7 @@ Theory of operation
     the node has the path. A container that writes claims the copy as a whole.
 
     A claim outlives the service and the node. It ends with `volume rm`, when a user agrees to constraints that exclude
-    its node, and when the service no longer asks for it (`core/data/keeping.py`). A folder that all nodes reach holds
+    its node, and with `x-any-node`. One that only backups needed ends with them. A folder that all nodes reach holds
     no slot, so its copy follows the task.
 """
 
@@ -130,7 +130,7 @@ def _tend(txn: PlanningTransaction, service: Service, folder: Volume, source: st
     """Change the service's claims on a folder as far as that needs no report of a write."""
     name = name_of(service)
     has_backups = keeping.has_backups and checks_data(txn)
-    lasting = {copy.node_id for copy in folder.data if has_backups or (keeping.once_written and copy.is_written)}
+    lasting = {copy.node_id for copy in folder.data if has_backups or (copy.is_written and not keeping.any_node)}
     for copy in [copy for copy in folder.data if copy.node_id not in lasting]:
         untie(folder, copy, name)
     for copy in list(folder.data) if keeping.any_node else ():

@@ -27,10 +27,15 @@ def unkept_folders(view: View, tasks: Iterable[Task]) -> Iterator[str]:
 
 
 def _warnings(view: View, service: Service, writers: list[Task]) -> Iterator[str]:
-    terms = keepings(view, service)
-    unkept = {source for source, keeping in terms.items() if not (keeping.once_written or keeping.any_node)}
     movable = (task for task in writers if all(len(nodes) > 1 for _, nodes in homes(view, task)))
-    for source in sorted(unkept & {write.source for task in movable for write in writes_of(view, task)}):
+    return warnings_about(view, service, {write.source for task in movable for write in writes_of(view, task)})
+
+
+def warnings_about(view: View, service: Service, sources: set[str]) -> Iterator[str]:
+    """Yield a sentence for each of these written folders that would never hold the service."""
+    terms = keepings(view, service)
+    unkept = {source for source, keeping in terms.items() if not any(keeping)}
+    for source in sorted(unkept & sources):
         yield (
             f"Service {name_of(service)} writes {source}, and starts without those files when it moves to another "
             "node. To keep it with them, give the mount 'x-any-node: false' (in --mount, bind-any-node=false); "
