@@ -13,6 +13,8 @@ from swarm_api.types_pb2 import Mount
 from swarm_manager.control.permitted import sees, visible
 from swarm_manager.control.references import references, route_secrets
 from swarm_manager.core.allocate.allocator import joins_ingress
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.inherited_mounts import is_inherited
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.state.snapshot import View
@@ -55,3 +57,5 @@ def _mounted(view: View, service: Service) -> Iterator[Volume | None]:
     if any(as_pattern(mount.source) != mount.source for mount in mounts):
         is_mounted = mounted_by(specs_in_use(service))
         yield from (volume for volume in view.volumes.values() if is_mounted(name_of(volume)))
+        folders = (folder for mount in filter(data_folder, mounts) for folder in records_of(view, mount))
+        yield from (one for one in folders if any(name_of(service) in services_of(copy) for copy in one.data))

@@ -85,9 +85,15 @@ class ArchiveRpcs(ContainerRpcs):
                 mounts = await self._mounts(container_id)
                 target = await mounts.resolve(start.folder)
                 mounts.check(target)
-                await self._extract(container_id, start, _data(requests, stall), mounts, target)
-                if is_new or not await mounts.is_mounted(start.folder):
-                    self._tasks.post(ActedOn(start.task_id, FILES_GIVEN, {}))
+                gives_files = is_new or not await mounts.is_mounted(start.folder)
+                try:
+                    await self._extract(container_id, start, _data(requests, stall), mounts, target)
+                except NotFoundError:
+                    gives_files = False
+                    raise
+                finally:
+                    if gives_files:  # a copy that fails may have left a part
+                        self._tasks.post(ActedOn(start.task_id, FILES_GIVEN, {}))
                 return PutArchiveResponse()
         except TimeoutError as error:
             raise RefusedError(_STALLED) from error

@@ -22,6 +22,7 @@ from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.data.copies import copy_on, forget_given_up, holds_data, is_usable, note_given_up
+from swarm_manager.core.data.keeping import writes_of
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.stop_order import is_ending
@@ -53,11 +54,15 @@ def volumes_of(view: View, task: Task) -> set[str]:
     return {*volume_patterns(task.spec), *local_volumes(task, view.nodes.get(task.node_id, Node()))}
 
 
+def _folders_of(view: View, task: Task) -> set[str]:
+    return {*map(data_folder, task.spec.container.mounts), *(write.path for write in writes_of(view, task))}
+
+
 def holders(view: View, volume: Volume, node_id: str) -> list[Task]:
     """Return the node's tasks that mount the volume, ended ones too."""
     placed = (task for task in view.tasks_on_node(node_id).values() if is_assigned(task) and task.spec.container.mounts)
     if is_folder(volume):
-        return [task for task in placed if name_of(volume) in map(data_folder, task.spec.container.mounts)]
+        return [task for task in placed if name_of(volume) in _folders_of(view, task)]
     return [task for task in placed if name_of(volume) in volumes_of(view, task)]
 
 
