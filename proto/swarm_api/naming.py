@@ -23,6 +23,7 @@ BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only 
 TASK_NAME_LABEL = "swarm.task.name"
 JOB_LABEL = "swarm.task.job"
 STANDALONE_LABEL = "swarm.task.standalone"
+BINDS_LABEL = "swarm.task.binds"  # of a restricted task: the real paths of its writable binds by their targets, in JSON
 SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"

@@ -89,9 +89,19 @@ async def test_a_script_may_clean_up(tmp_path: Path) -> None:
     assert (tmp_path / "cleaned").exists()
 
 
-@pytest.mark.parametrize("detach", ["nohup", "setsid"])
-async def test_what_was_started_to_outlive_the_command_runs_on(tmp_path: Path, detach: str) -> None:
-    daemon = f"{detach} sh -c 'echo $$ > pid; echo begun; exec sleep 100' 2> log"
+async def test_a_script_with_a_nohup_job_is_left_whole(tmp_path: Path) -> None:
+    process_one, file = start(["sh", "-c", f"nohup {_HANGS} 2> log | cat & wait"], tmp_path)
+    script = int(file.stem)
+    pipe = procfs.children_by_parent()[script]
+    await hang_up(file)
+    living = [pid for pid in (script, *pipe) if not procfs.has_ended(pid)]
+    os.killpg(script, signal.SIGKILL)
+    process_one.communicate(timeout=60)
+    assert len(living) == 3
+
+
+async def test_a_daemon_runs_on(tmp_path: Path) -> None:
+    daemon = "setsid sh -c 'echo $$ > pid; echo begun; exec sleep 100' 2> log"
     _, orphans = await ended(["sh", "-c", f"{daemon} & wait"], tmp_path)
     os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert orphans == ["running"]

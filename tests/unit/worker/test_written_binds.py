@@ -1,15 +1,24 @@
 """In which binds a container has written."""
 
+import json
 import os
 from datetime import UTC, datetime
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
-from swarm_api.naming import STANDALONE_LABEL
+from swarm_api.naming import BINDS_LABEL, STANDALONE_LABEL
 from swarm_worker.core.events import Container, Phase, VolumesWritten
 from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch
 from swarm_worker.engine.written_binds import MAX_ENTRIES, binds_of
 
 BEFORE, AFTER = datetime(2020, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
+
+
+@pytest.fixture
+def tmp_path():
+    with TemporaryDirectory(dir="/tmp") as folder:  # pytest's own may be in /dev/shm, where no path counts as data
+        yield Path(folder)
 
 
 def inspected(source, created=BEFORE, *others, writable=True):
@@ -46,6 +55,13 @@ def test_a_folder_that_is_too_large_to_read_counts_as_written(tmp_path):
     for number in range(MAX_ENTRIES + 1):
         (tmp_path / str(number)).touch()
     assert written(inspected(tmp_path, AFTER)) == ["/d"]
+
+
+def test_a_restricted_task_s_write_is_found_when_its_pin_is_gone(tmp_path):
+    (tmp_path / "row").touch()
+    container = inspected("/run/raftswarm-binds/task/0")
+    container["Config"]["Labels"][BINDS_LABEL] = json.dumps({"/d": str(tmp_path)})
+    assert written(container) == ["/d"]
 
 
 def test_some_binds_are_never_read(tmp_path):

@@ -3,6 +3,7 @@
 The kernel does not say who wrote. So any file or link counts that has changed since the container was created.
 """
 
+import json
 import os
 import posixpath
 import stat
@@ -63,16 +64,13 @@ def binds_of(inspected: Json) -> Iterator[Bind]:
     ):
         return
     mounts = inspected.get("Mounts") or ()
-    binds = [
-        mount for mount in mounts if mount.get("Type") == "bind" and mount["RW"] and _may_have_data(mount["Source"])
-    ]
-    table = read_mount_table() if binds else ""
-    for mount in binds:
-        source, target = canonical(mount["Source"]), canonical(mount["Destination"])
+    sources = _sources(inspected)
+    table = read_mount_table() if sources else ""
+    for target, source in sources.items():
         if on_shared_file_systems([source], table) or on_shared_file_systems([real := real_path(source)], table):
             continue
-        inner = (posixpath.relpath(other["Destination"], target) for other in mounts if other is not mount)
-        skipped = {f"{real}/{name}" for name in inner} | shared_mount_points(table)
+        inner = (posixpath.relpath(other["Destination"], target) for other in mounts)
+        skipped = {f"{real}/{name}" for name in inner if name != "."} | shared_mount_points(table)
         seen = str(on_machine(real))
         yield Bind(
             target=target,
@@ -82,6 +80,12 @@ def binds_of(inspected: Json) -> Iterator[Bind]:
         )
 
 
-def _may_have_data(source: str) -> bool:
-    """A restricted task's bind has a path of the daemon's own, which says nothing about it."""
-    return f"{BINDS_SUFFIX}/" in source or bool(data_folder(Mount(source=source)))
+def _sources(inspected: Json) -> dict[str, str]:
+    """Return the paths of the writable data folders, by their targets. A restricted task has others in a label."""
+    binds = (mount for mount in inspected.get("Mounts") or () if mount.get("Type") == "bind" and mount["RW"])
+    sources = {canonical(mount["Destination"]): mount["Source"] for mount in binds}
+    pinned = [target for target, source in sources.items() if f"{BINDS_SUFFIX}/" in source]
+    with suppress(ValueError, AttributeError):  # any image or service may set the label
+        real = json.loads((inspected["Config"].get("Labels") or {}).get(naming.BINDS_LABEL, "{}"))
+        sources |= {target: str(real.get(target, sources[target])) for target in pinned}
+    return {target: canonical(source) for target, source in sources.items() if data_folder(Mount(source=source))}

@@ -9,6 +9,7 @@ Theory of operation
     (`held_processes`), or a script would go on to its next line as if the last one had finished.
 
     A shell with jobs in the background stays, as on a plain engine: at its prompt it would not reap them.
+    So does the whole of a script that has run `nohup ... &`, for that job needs the rest of its pipe, and a parent.
 """
 
 import asyncio
@@ -61,6 +62,8 @@ class _Ending:
 
     def run(self, grace_s: float, given_up: threading.Event) -> None:
         """Return when the first process has ended, or is spared."""
+        if self._is_running() and _has_nohup_job(self._first, procfs.children_by_parent()):
+            return
         deadline, pause_s = time.monotonic() + grace_s, _MIN_PAUSE_S
         while self._is_running() and self._first not in self._spared and not given_up.is_set():
             if self._signal == signal.SIGHUP and self._signalled and time.monotonic() > deadline:
@@ -124,6 +127,19 @@ def _is_job(pid: int, parent: int) -> bool:
     with contextlib.suppress(OSError):
         has_own_group = os.getsid(pid) == os.getsid(parent) and os.getpgid(pid) != os.getpgid(parent)
         return has_own_group and procfs.is_in_background(pid) and not procfs.has_ended(pid)
+    return False
+
+
+def _has_nohup_job(pid: int, children_of: dict[int, list[int]]) -> bool:
+    """Say whether a script at or below this process runs a job with `nohup`. A script's `&` ignores SIGINT."""
+    for child in children_of.get(pid, ()):
+        with contextlib.suppress(OSError):
+            ignores_both = {signal.SIGHUP, signal.SIGINT} <= procfs.ignored_signals(child)
+            is_own_choice = signal.SIGHUP not in procfs.ignored_signals(pid)
+            if ignores_both and is_own_choice and not procfs.has_ended(child):
+                return True
+        if _has_nohup_job(child, children_of):
+            return True
     return False
 
 

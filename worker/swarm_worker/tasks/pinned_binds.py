@@ -13,6 +13,7 @@ Theory of operation
 import contextlib
 import ctypes
 import errno
+import json
 import os
 import posixpath
 import stat
@@ -22,8 +23,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from swarm_api.files.machine_files import MAX_LINKS, machine_mount_namespace, on_machine
+from swarm_api.naming import BINDS_LABEL
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.host_paths import BINDS_SUFFIX, as_bind, canonical, folder_of, is_below, is_unmountable
+from swarm_api.spec.host_paths import BINDS_SUFFIX, as_bind, canonical, data_folder, folder_of, is_below, is_unmountable
 
 from swarm_worker.libc import checked, libc
 from swarm_worker.tasks.runtime import RefusedError
@@ -51,6 +53,9 @@ class PinnedBinds:
         self.release(task.id)  # those of an earlier attempt
         pinned = Task()
         pinned.CopyFrom(task)
+        writable = (mount for mount in task.spec.container.mounts if data_folder(mount) and not mount.read_only)
+        sources = {canonical(mount.target): data_folder(mount) for mount in writable}
+        pinned.spec.container.labels[BINDS_LABEL] = json.dumps(sources)  # the pins are gone after a reboot
         _among_mounts_of_machine(lambda: _pin(pinned, self._folder / task.id))
         return pinned
 
