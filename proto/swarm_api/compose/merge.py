@@ -7,10 +7,12 @@ commands are replaced as a whole.
 
 import posixpath
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from swarm_api.compose._databases import DATABASES
+from swarm_api.compose._short_volumes import long_form
 from swarm_api.compose.reader import Override, Position, Reset, without_tags
 from swarm_api.compose.route_entries import ROUTES_KEY, entry_identity
 from swarm_api.compose.section import host_entries, pairs
@@ -100,18 +102,13 @@ def _with_backup_of(earlier: Any, mount: Any) -> Any:
     """Keep the backup of a mount that a later file repeats. Another source has other data."""
     if not isinstance(earlier, dict) or "x-backup" not in earlier:
         return mount
-    long_form, kind = mount, earlier.get("type", "volume")
-    for suffix, keys in (("", {}), (":rw", {"read_only": False}), (":ro", {"read_only": True})):
-        if mount == f"{earlier.get('source')}:{earlier.get('target')}{suffix}":
-            long_form = {
-                "type": kind,
-                "source": earlier.get("source"),
-                "target": earlier.get("target"),
-                str(kind): {},
-                **keys,
-            }
-    is_same = isinstance(long_form, dict) and long_form.get("source") == earlier.get("source")
-    return {"x-backup": earlier["x-backup"], **long_form} if is_same else mount
+    later = mount
+    if isinstance(mount, str):
+        with suppress(ValueError):  # the conversion says what is wrong
+            later = long_form(mount, warn=lambda _: None)
+    if not isinstance(later, dict) or str(later.get("source")).rstrip("/") != str(earlier.get("source")).rstrip("/"):
+        return mount
+    return later | {"x-backup": merge(earlier["x-backup"], later.get("x-backup"), ("services", "", "x-backup"))}
 
 
 def _target(item: Any) -> str:

@@ -1,22 +1,18 @@
 """What a service mounts, in the long form: its own `volumes`, and those that `volumes_from` lends it."""
 
 import posixpath
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
 from typing import Any
 
 from swarm_api.compose import TooLargeError
+from swarm_api.compose._short_volumes import long_form
 from swarm_api.compose.load import Project
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.spec.anonymous_volumes import is_disposable
-from swarm_api.syntax.mounts import PROPAGATIONS, parse_short_volume
 
-_IGNORED_OPTIONS = frozenset({"consistent", "cached", "delegated"})  # Docker Desktop's
-#: Those of Podman and of mount(8).
-_FOREIGN_OPTIONS = frozenset({"U", "O", "copy", "bind", "rbind", "exec", "noexec", "suid", "nosuid", "dev", "nodev"})
 _MAX_ENTRIES = 1000  # of one service
 _MAX_LENDERS = 20
 
@@ -85,7 +81,7 @@ def long_volumes(section: Section) -> list[Volume]:
     if len(items) > _MAX_ENTRIES:
         raise section.error(f"it has more than {_MAX_ENTRIES} volumes; mount fewer", kind=TooLargeError)
     for item, position in items:
-        parse = partial(_long_form, warn=partial(section.warnings.add, position))
+        parse = partial(long_form, warn=partial(section.warnings.add, position))
         keys = (
             dict(item)
             if isinstance(item, dict)
@@ -96,27 +92,4 @@ def long_volumes(section: Section) -> list[Volume]:
         if keys.get("target"):
             keys["target"] = posixpath.normpath(keys["target"]).replace("//", "/")  # POSIX keeps two at the start
         found.append(Volume(keys, position))
-    return found
-
-
-def _long_form(text: str, warn: Callable[[str], None]) -> dict[str, Any]:
-    """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is not a volume."""
-    short = parse_short_volume(text)
-    found: dict[str, Any] = {"type": "bind" if short.is_path else "volume", "target": short.target}
-    if short.source:
-        found["source"] = short.source
-    found[found["type"]] = {}
-    for option in filter(None, short.options):
-        if option in ("ro", "rw"):
-            found["read_only"] = option == "ro"
-        elif option == "nocopy":
-            found["volume"] = {"nocopy": True}
-        elif option in PROPAGATIONS:
-            found.setdefault("bind", {})["propagation"] = option
-        elif option in ("z", "Z"):
-            found.setdefault("bind", {})["selinux"] = option
-        elif option in _FOREIGN_OPTIONS:
-            warn(f"has the option {option!r}, which has no effect, as in docker compose.")
-        elif option not in _IGNORED_OPTIONS:  # it may be a misspelled `ro`
-            warn(f"has the unknown option {option!r}, which has no effect; only 'ro' makes a mount read-only.")
     return found

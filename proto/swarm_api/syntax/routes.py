@@ -164,7 +164,7 @@ def set_option(route: Route, key: str, text: str) -> None:
 
 
 def _letters(key: str) -> str:
-    return re.sub("[-_]", "", key.lower())
+    return re.sub("[-_]", "", key.lower()).rstrip("es")
 
 
 def _items(key: str, text: str) -> list[str]:

@@ -242,10 +242,18 @@ def test_an_override_of_the_schedule_keeps_the_recipe(tmp_path):
     assert policy.schedule == "@hourly"
 
 
-@pytest.mark.parametrize("mount", ["'data:/data'", "'data:/data:rw'", "{type: volume, source: data, target: /data}"])
+@pytest.mark.parametrize(
+    "mount", ["'data:/data'", "'data:/data/:cached'", "{type: volume, source: data, target: /data}"]
+)
 def test_an_override_that_repeats_a_mount_keeps_its_backup(tmp_path, mount):
     policy = overridden(tmp_path, BACKUP % "schedule: '@hourly'", f"services: {{web: {{volumes: [{mount}]}}}}")
     assert policy.schedule == "@hourly"
+
+
+def test_an_override_of_a_mount_s_schedule_keeps_its_recipe(tmp_path):
+    later = BACKUP % "schedule: '@hourly'"
+    policy = overridden(tmp_path, MOUNT % "x-backup: redis", f"services: {{web: {{{later}}}}}")
+    assert policy.database == policy.DATABASE_REDIS
 
 
 def test_a_backup_by_a_service_that_is_not_deployed_is_named(tmp_path):
