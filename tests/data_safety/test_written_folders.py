@@ -3,11 +3,12 @@
 from itertools import product
 
 import pytest
-from swarm_api.control_pb2 import DeleteVolumesRequest, PreviewNodeChangesRequest
+from swarm_api.control_pb2 import CreateServiceRequest, DeleteVolumesRequest, PreviewNodeChangesRequest
+from swarm_api.naming import STACK_LABEL
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE
 from swarm_manager.core.state.objects import copy_of
 
-from tests.data_safety.container_run import ContainerRun
+from tests.data_safety.container_run import ContainerRun, binding
 from tests.data_safety.folder_ways import LONG, PATH, WAYS, Stack, deploy, hosts_of, make_everywhere, take
 from tests.data_safety.remedies import with_availability
 from tests.data_safety.run import seeded_run
@@ -159,6 +160,26 @@ def test_a_write_that_is_reported_late_brings_the_slot_back(run):
 def test_services_that_share_an_empty_folder_see_the_same_files(run, mount):
     deploy(run, {"db": mount, "reader": f"'{PATH}:/d:ro'"})
     assert hosts_of(run, "reader") == hosts_of(run)
+
+
+def test_so_do_those_that_docker_s_client_creates_one_by_one(run):
+    run.world.writes_at = "never"
+    for name, bind in (("shop_reader", f"{PATH}:ro"), ("shop_db", PATH)):
+        spec = binding(name, bind)
+        spec.annotations.labels[STACK_LABEL] = "shop"
+        spec.replicated.replicas = 1
+        run.request(CreateServiceRequest(spec=spec))
+        run.world.settle()
+    assert hosts_of(run, "reader") == hosts_of(run)
+
+
+def test_a_wider_mount_of_the_same_files_keeps_the_slot(run):
+    for host in run.world.hosts.values():
+        host.make("/srv/settings").rows.add("seed")
+    deploy(run, {"db": f"'{PATH}:/d/db1'"})
+    run.world.writes_at = "never"
+    deploy(run, {"db": "'/srv:/d'"})
+    assert not fails_over(run)
 
 
 def test_turning_backups_off_gives_up_no_files(run):

@@ -223,10 +223,10 @@ class _Plan:
         view, planned = self._view, self._reply.restores
         restored = {one.volume for one in planned}
         for outer in (one for one in planned if one.overwrites):
-            inner = [name for name in inner_folders(view, outer.volume, outer.node_name) if name not in restored]
+            inner = [found for found in inner_folders(view, outer.volume, outer.node_name) if found[0] not in restored]
             if not inner:
                 continue
-            seen = [name for name in inner if sees(view)(view.named(VOLUME, name) or Volume())]
+            seen = sorted({name for name, source in inner if sees(view)(source)})
             cause = f"A restore of {outer.volume} also sets back {first_few(seen) if seen else 'other data'} inside it"
             if not self._request.together:
                 remedy = Remedy(

@@ -13,18 +13,21 @@ from collections.abc import Collection, Iterator
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.constraints import parse_constraints
-from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.host_paths import data_folder, is_below
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import sharing
 from swarm_api.spec.written_data import NO_IDENTITY, written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNKNOWN, Mount
 
-from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, slots_of
+from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine, records_of
 from swarm_manager.core.data.mounts import kept_folder, machine_paths, makes_folder
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
+
+_by_writer = Lookup(VOLUME, lambda one: (name for copy in one.data if copy.is_written for name in services_of(copy)))
 
 
 def is_tied(copy: Copy) -> bool:
@@ -105,7 +108,20 @@ def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterato
 
 
 def _copies_of_slot(view: View, mount: Mount, claim: Claim) -> list[tuple[str, Copy]]:
-    records = records_of(view, mount) if kept_folder(mount) else ()
+    if not (path := kept_folder(mount)):
+        return []
+    own = _claimed_copies(view, records_of(view, mount), claim)
+    return own or _claimed_copies(view, written_relatives(view, path, claim.service), claim)
+
+
+def written_relatives(view: View, path: str, service: str) -> list[Volume]:
+    """Return the folders inside and around this one that the service has written, as before its mount was widened."""
+    written = sorted(_by_writer.find(view, service), key=name_of)
+    others = (folder for folder in written if name_of(folder) != path)
+    return [folder for folder in others if is_below(name_of(folder), path) or is_below(path, name_of(folder))]
+
+
+def _claimed_copies(view: View, records: list[Volume], claim: Claim) -> list[tuple[str, Copy]]:
     copies = ((name_of(folder), copy) for folder in records for copy in copies_of(view, folder))
     return [(path, copy) for path, copy in copies if has_claim(copy, claim) and holds_slots(copy)]
 
@@ -116,7 +132,10 @@ def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     own = _copies_of_slot(view, mount, Claim(owner, task.slot))
     if not task.slot:  # the slot of a global service is its machine
         own = [(path, copy) for path, copy in own if is_of_machine(view, copy, task.node_id)]
-    return own or [(data_folder(mount), copy) for copy in _placed_copies(view, owner, mount)]
+    placed = [(data_folder(mount), copy) for copy in _placed_copies(view, owner, mount)]
+    if any(path == data_folder(mount) for path, _ in own):
+        return own
+    return placed or own
 
 
 def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:

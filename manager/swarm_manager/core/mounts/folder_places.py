@@ -25,7 +25,7 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import has_left, is_folder
+from swarm_api.states import has_left, is_folder, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.data.claims import (
@@ -34,8 +34,8 @@ from swarm_manager.core.data.claims import (
     has_claim,
     set_claims,
 )
-from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of
-from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie
+from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of, records_named
+from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie, written_relatives
 from swarm_manager.core.data.mounts import bound_paths, kept_folder, made_paths
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
@@ -45,7 +45,9 @@ from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.unkept_folders import warnings_about
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.earlier_services import is_of_0_4
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of, stack_of
 from swarm_manager.core.state.snapshot import View
 
 #: By path and name of a service, the nodes on which it has the folder; none when the folder does not hold it.
@@ -78,7 +80,7 @@ def unshared_folders(view: View, service: Service, terms: MountTerms) -> list[st
 
 def place_folders(before: View, after: View, services: Sequence[Service], survey: Survey, findings: Findings) -> Places:
     """Decide for the services of a deploy; `after` is the state with their new specs."""
-    placer = _FolderPlacer(before, after, survey, findings)
+    placer = _FolderPlacer(before, after, survey, findings, {service.id for service in services})
     for group in _groups([service for service in services if not is_on_every_node(service.spec)]):
         if any(folders_to_place(service.spec) for service in group):
             placer.place_group(group)
@@ -106,7 +108,10 @@ def ties_out_of_reach(view: View, service: Service) -> Iterator[tuple[str, str]]
     if is_on_every_node(service.spec) or (old is not None and old.spec.task.placement == service.spec.task.placement):
         return
     rules = NodeRules(service)
-    for path in sorted(set(map(kept_folder, service.spec.task.container.mounts))):
+    paths = set(filter(None, map(kept_folder, service.spec.task.container.mounts)))
+    records = [folder for path in paths for folder in records_named(view, path)]
+    records += [folder for path in paths for folder in written_relatives(view, path, name_of(service))]
+    for path in sorted(set(map(name_of, records))):
         for tied in tied_copies(view, path, name_of(service)):
             if tied.node_id in view.nodes and not rules.allow(view.nodes[tied.node_id]):
                 yield path, tied.node_id
@@ -176,8 +181,9 @@ class _Member:
 
 
 class _FolderPlacer:
-    def __init__(self, before: View, after: View, survey: Survey, findings: Findings) -> None:
+    def __init__(self, before: View, after: View, survey: Survey, findings: Findings, placing: set[str]) -> None:
         self.places: Places = {}
+        self._placing = placing  # the ids of the services
         self._before, self._view, self._findings = before, after, findings
         self._survey = survey
         self._answered = frozenset(survey.keys() & set(after.nodes))
@@ -253,7 +259,7 @@ class _FolderPlacer:
                 return None
         if len(own) == 1 and (own <= found | self._silent or not found):
             return own
-        if not (own or is_used) and (with_data := self._data_of_others(path)):
+        if not (own or is_used) and (with_data := self._data_of_others(service, path)):
             return with_data
         # What the only node has is its own, if the service writes there: nodes that join later lack it.
         is_everywhere = found == self._answered and len(found) > int(writes)
@@ -270,7 +276,11 @@ class _FolderPlacer:
             return None
         record = self._view.named(VOLUME, path)
         shares_files = spec.replicated.replicas <= 1 or (record is not None and record.of_containers)
-        if shares_files and not spec.task.placement.max_replicas and (nodes := self._data_of_others(path) & admitted):
+        if (
+            shares_files
+            and not spec.task.placement.max_replicas
+            and (nodes := self._data_of_others(name, path) & admitted)
+        ):
             return nodes
         written = frozenset(data.node_id for data in written_copies(self._view, path))
         if (with_files := written | facts.filled) and (empty := facts.empty & admitted - written):
@@ -280,7 +290,7 @@ class _FolderPlacer:
             )
         return None
 
-    def _data_of_others(self, path: str) -> Nodes:
+    def _data_of_others(self, service: str, path: str) -> Nodes:
         """Return where a path that is new to a service is in use, or has files while other nodes have it empty."""
         facts = PathFacts(self._view, self._survey, path)
         possible = facts.found | self._silent
@@ -290,7 +300,28 @@ class _FolderPlacer:
         if facts.filled:
             return facts.filled if facts.empty else frozenset()
         related = recorded_nodes(self._view, path) | facts.written_inside | facts.written_around
-        return related & (possible if facts.empty else self._silent)
+        return related & (possible if facts.empty else self._silent) or self._join_stack(service, path) & facts.empty
+
+    def _join_stack(self, name: str, path: str) -> Nodes:
+        """Hold the stack's service that binds this empty folder already, and return its node.
+
+        Docker's client creates the services of a stack one by one, so they never meet in a group.
+        """
+        view, service = self._view, self._view.named(SERVICE, name) or Service()
+        members = members_of(view, SERVICE, stack_of(service)) if stack_of(service) else ()
+        staying = (
+            one for one in members if one.id not in self._placing and not (one.pending_delete or one.retiring.pruned)
+        )
+        others = [one for one in staying if path in folders_to_place(one.spec)]
+        specs = [one.spec for one in (service, *others)]
+        if not any(folders_to_place(spec).get(path) for spec in specs) or any(s.replicated.replicas > 1 for s in specs):
+            return frozenset()
+        tasks = (task for one in others for task in view.tasks_of_service(one.id).values())
+        nodes = frozenset(task.node_id for task in tasks if is_wanted(task) and task.node_id in self._having(path))
+        if len(nodes) != 1 or any(is_of_0_4(view, one) for one in others):
+            return frozenset()
+        self.places.setdefault(path, {}).update(dict.fromkeys(map(name_of, others), nodes))
+        return nodes
 
     def _on_removed_nodes(self, service: str, path: str) -> list[Copy]:
         """Return the service's copies of the folder if no node of the cluster has one."""
