@@ -100,6 +100,16 @@ async def test_a_script_with_a_nohup_job_is_left_whole(tmp_path: Path) -> None:
     assert len(living) == 3
 
 
+async def test_a_parent_that_does_not_reap_keeps_its_dead_child(tmp_path: Path) -> None:
+    script = "sh -c 'sleep 1; echo begun; exec sleep 100' & exec sleep 100"
+    process_one, file = start(["sh", "-c", script], tmp_path)
+    await hang_up(file)
+    has_ended = procfs.has_ended(int(file.stem))
+    os.killpg(int(file.stem), signal.SIGKILL)
+    process_one.communicate(timeout=60)
+    assert not has_ended
+
+
 async def test_a_daemon_runs_on(tmp_path: Path) -> None:
     daemon = "setsid sh -c 'echo $$ > pid; echo begun; exec sleep 100' 2> log"
     _, orphans = await ended(["sh", "-c", f"{daemon} & wait"], tmp_path)

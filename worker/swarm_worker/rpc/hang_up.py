@@ -56,7 +56,7 @@ class _Ending:
         self._held = HeldProcesses()
         self._signal = signal.SIGHUP
         self._signalled: set[int] = set()
-        self._spared: set[int] = set()  # shells with jobs in the background, and the processes above them
+        self._spared: set[int] = set()  # parents that others still need, and the processes above them
         self._offered: set[int] = set()  # zombies whose parents have had their turn to reap them
         self._awaited: dict[int, set[int]] = {}  # of each process that cannot be held, the children that it had first
 
@@ -99,7 +99,7 @@ class _Ending:
             self._held.let_reap(pid, children)
             self._offered |= children
             return
-        if staying:
+        if staying or (children and pid not in self._held.refused):  # process 1 would get what it has not reaped
             self._spared.add(pid)
             return
         with contextlib.suppress(OSError):
@@ -131,16 +131,22 @@ def _is_job(pid: int, parent: int) -> bool:
 
 
 def _has_nohup_job(pid: int, children_of: dict[int, list[int]]) -> bool:
-    """Say whether a script at or below this process runs a job with `nohup`. A script's `&` ignores SIGINT."""
-    for child in children_of.get(pid, ()):
-        with contextlib.suppress(OSError):
-            ignores_both = {signal.SIGHUP, signal.SIGINT} <= procfs.ignored_signals(child)
-            is_own_choice = signal.SIGHUP not in procfs.ignored_signals(pid)
-            if ignores_both and is_own_choice and not procfs.has_ended(child):
-                return True
-        if _has_nohup_job(child, children_of):
-            return True
-    return False
+    """Say whether a script at or below this process runs a job with `nohup`.
+
+    A script's `&` ignores SIGINT. A program may catch it again, so that may show only in another part of its pipe.
+    """
+    children = children_of.get(pid, ())
+    ignored_by_children = {number for child in children for number in _ignored_signals(child)}
+    if {signal.SIGHUP, signal.SIGINT} <= ignored_by_children and signal.SIGHUP not in _ignored_signals(pid):
+        return True
+    return any(_has_nohup_job(child, children_of) for child in children)
+
+
+def _ignored_signals(pid: int) -> set[int]:
+    with contextlib.suppress(OSError):
+        if not procfs.has_ended(pid):
+            return procfs.ignored_signals(pid)
+    return set()
 
 
 def _name(pid: int) -> str:
