@@ -8,6 +8,7 @@ from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
 from swarm_api.node_images_pb2 import ImageSnapshotRequest
 from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
+from swarm_api.node_restores_pb2 import RestoreProgress
 from swarm_api.node_volumes_pb2 import IdentifyDataRequest, IdentifyDataResponse
 from swarm_api.objects_pb2 import ReportedImage
 from swarm_api.registries_pb2 import ResolveImageResponse
@@ -48,6 +49,9 @@ class Engines:
         snapshot = self._outside.store(request.repository)
         snapshot.is_dump = request.HasField("dump")
         return SnapshotProgress(is_complete=True, snapshot=snapshot)
+
+    def StageRestore(self, _raw):
+        return RestoreProgress(is_complete=True)
 
     def VerifySnapshot(self, _raw):
         return SnapshotProgress(is_complete=True)

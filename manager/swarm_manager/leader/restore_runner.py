@@ -33,7 +33,9 @@ _TESTS_AT_ONCE = 3
 _LOSS_INTERVAL_S = 5.0  # while data are on a lost node
 _BATCH_WINDOW_S = 0.05
 _node_states = Excerpts(NODE, lambda node: node.status.state)
-_steady_services = Excerpts(SERVICE, lambda service: is_steady(service) if service.spec.backups else None)
+_steady_services = Excerpts(
+    SERVICE, lambda service: is_steady(service) if any(one.policy.database for one in service.spec.backups) else None
+)
 
 
 @dataclass(slots=True)

@@ -9,8 +9,8 @@ from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Network, Service, Task, UpdateStatus, Volume
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, ServiceSpec
 from swarm_api.types_pb2 import NODE_STATE_READY, Mount
+from swarm_manager.core.data import volumes
 from swarm_manager.core.planner import plan
-from swarm_manager.core.schedule import volumes
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.time_zones import zone_of

@@ -90,6 +90,8 @@ class _Run:
         except _FatalError as error:
             self._lines.append(f"Fatal: {error}")
             raise explained(self.printed(), Cause.OTHER, "exit code 1") from None
+        if isinstance(output, bytes):
+            return output
         return b"" if output is None else json.dumps(output).encode()
 
     def _cat(self):
@@ -100,6 +102,9 @@ class _Run:
 
     def _snapshots(self):
         return [{"id": name, "time": "2026-01-01T00:00:00Z"} for name in self._readable(self._target.snapshots)]
+
+    def _list(self):
+        return "\n".join(self._target.snapshots).encode()
 
     def _ls(self):
         return {"type": "file", "path": "/dump"} if list(self._readable(self._ids)) else None

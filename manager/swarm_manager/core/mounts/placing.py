@@ -30,15 +30,15 @@ class _NodeRank(NamedTuple):
 
     needed: int
     related: int
-    has_answered: bool
-    is_open: bool
-    running: int
-    fitting: int
-    preferred: int
-    granted_wishes: int
-    near: int
-    home: int
-    room: int
+    has_answered: bool = False
+    is_open: bool = False
+    running: int = 0
+    fitting: int = 0
+    preferred: int = 0
+    granted_wishes: int = 0
+    near: int = 0
+    home: int = 0
+    room: int = 0
 
 
 class NodeChooser:
@@ -49,11 +49,13 @@ class NodeChooser:
         self._infos = {key: NodeInfo(key, facts, view.load_of(key)) for key, facts in view.facts.items()}
 
     def ranked(self, tasks: Sequence[Task], pulls: Pulls) -> list[str]:
-        """Return all nodes, the best one for these tasks together first."""
+        """Return all nodes, the best one for these tasks together first. A removed one counts if it has their files."""
         needs = [(filters_for(self._view, task), demand_of(task)) for task in tasks]
         wishes = [wish for task in tasks for wish in soft_rules(task, ())]
 
         def rank(node_id: str) -> _NodeRank:
+            if node_id not in self._infos:
+                return _NodeRank(pulls.needed[node_id], pulls.related[node_id])
             trial, fitting = copy(self._infos[node_id]), 0
             for filters, demand in needs:
                 trial.of_service = 0
@@ -73,7 +75,8 @@ class NodeChooser:
                 room=-trial.tasks,
             )
 
-        return sorted(sorted(self._infos, key=self._view.name_of_node), key=rank, reverse=True)
+        removed = sorted(pulls.related.keys() - self._infos.keys())
+        return sorted([*sorted(self._infos, key=self._view.name_of_node), *removed], key=rank, reverse=True)
 
     def give(self, node_id: str, task: Task) -> None:
         """Count the task on the node."""

@@ -17,6 +17,7 @@ from swarm_manager.core.state.times import ns
 CLUSTER_TIMES = frozenset(
     {
         "Cluster.services_of_0_3_until",
+        "Cluster.services_of_0_4_until",
         "ClusterRow.stale_since",
         "Meta.created_at",
         "Meta.updated_at",
