@@ -3,7 +3,12 @@
 from itertools import product
 
 import pytest
-from swarm_api.control_pb2 import CreateServiceRequest, DeleteVolumesRequest, PreviewNodeChangesRequest
+from swarm_api.control_pb2 import (
+    CreateServiceRequest,
+    DeleteVolumesRequest,
+    PreviewNodeChangesRequest,
+    UpdateServiceRequest,
+)
 from swarm_api.naming import STACK_LABEL
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE
 from swarm_manager.core.state.objects import copy_of
@@ -179,6 +184,35 @@ def test_a_wider_mount_of_the_same_files_keeps_the_slot(run):
     deploy(run, {"db": f"'{PATH}:/d/db1'"})
     run.world.writes_at = "never"
     deploy(run, {"db": "'/srv:/d'"})
+    assert not fails_over(run)
+
+
+def test_a_reader_of_the_folder_around_goes_with_the_writer(run):
+    deploy(run, {"db": f"'{PATH}:/d'", "reader": "'/srv:/d:ro'"})
+    assert hosts_of(run, "reader") == hosts_of(run)
+
+
+def test_services_that_nothing_keeps_together_are_warned(run):
+    run.world.writes_at = "never"
+    for host in run.world.hosts.values():
+        host.make(PATH).rows.add("seed")
+    reply = deploy(run, {"db": f"'{PATH}:/d'", "reader": "'/srv:/d:ro'"})
+    assert f"The services that mount {PATH} may run on different nodes" in " ".join(reply.warnings)
+
+
+def test_a_folder_that_its_user_has_copied_to_another_node_holds_the_slot_there(run):
+    WAYS["--mount"].bring(run, PATH)
+    run.world.settle()
+    (home,) = hosts_of(run)
+    target = min(set(run.world.hosts) - {home})
+    run.world.hosts[target].make(PATH).rows |= run.world.hosts[home].rows_below(PATH)
+    run.world.writes_at = "never"
+    spec = copy_of(run.world.service("db").spec)
+    for constraints in ([f"node.hostname=={target}"], []):
+        spec.task.placement.constraints[:] = constraints
+        run.request(UpdateServiceRequest(id="db", spec=spec, allow_mount_changes=True))
+        run.world.settle()
+    assert hosts_of(run) == [target]
     assert not fails_over(run)
 
 

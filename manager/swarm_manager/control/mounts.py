@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from google.protobuf.message import Message
+from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, UpdateServiceRequest
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
@@ -32,7 +33,9 @@ from swarm_manager.core.mounts.folder_places import (
 )
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.kept_folders import with_kept_folders
+from swarm_manager.core.mounts.moved_folders import tie_to_copied_files
 from swarm_manager.core.mounts.nesting import with_nested_mounts
+from swarm_manager.core.mounts.path_facts import PathFacts
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
@@ -124,7 +127,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     _place_containers(after, list(filter(is_standalone, services)), changes)
     _place_services(view, after, [service for service in services if not is_standalone(service)], changes)
     for service in services:
-        _untie_excluded(view, service, terms.records)
+        _untie_excluded(view, service, terms, changes.now)
         terms.findings.warnings.extend(unkept_folders(after, view.tasks_of_service(service.id).values()))
     names = set(map(name_of, services))
     for record in terms.records.values():
@@ -192,12 +195,15 @@ def _answer(terms: MountTerms, reply: Message) -> None:
     getattr(reply, "notes", warnings).extend(_distinct(findings.notes))
 
 
-def _untie_excluded(view: View, service: Service, records: dict[str, Volume]) -> None:
-    """Free the service from the folders that its new constraints exclude. The changed ones are added to `records`."""
+def _untie_excluded(view: View, service: Service, terms: MountTerms, now: Timestamp) -> None:
+    """Free the service from the folders that its new constraints exclude. The changed ones are added to the terms."""
     for path, node_id in ties_out_of_reach(view, service):
-        record = records.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
+        record = terms.records.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
+        old = copy_on(view.named(VOLUME, path), node_id)
         if (copy := copy_on(record, node_id)) is not None:
             untie(record, copy, name_of(service))
+        if old is not None and old.is_written:
+            tie_to_copied_files(view, service, record, old, PathFacts(view, terms.survey or {}, path), now)
 
 
 def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:

@@ -16,11 +16,12 @@ Theory of operation
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec.host_paths import with_parents
+from swarm_api.spec.host_paths import is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
@@ -219,6 +220,7 @@ class _FolderPlacer:
                     path for path, writes in member.writes.items() if writes and not _nodes_with(self._shared, path)
                 }
                 self._findings.warnings.extend(warnings_about(self._view, member.service, written - member.used))
+                self._warn_if_not_together(member)
             if len(nodes) == 1:
                 self._chooser.give(min(nodes), member.task)
         self._warn_if_apart(chosen)
@@ -401,6 +403,10 @@ class _FolderPlacer:
         That is so if it is empty and several bind it, or another one's folder is in it, as /srv/db is in /srv.
         """
         binding = Counter(parent for member in members for parent in _with_all_parents(member.writes))
+        outer = {path for member in members for path in member.writes}
+        for member in members:
+            others = outer - member.writes.keys()
+            binding.update(path for path in member.writes if not others.isdisjoint(with_parents(path)))
         written = {path for member in members for path, writes in member.writes.items() if writes}
         facts = {path: PathFacts(self._view, self._survey, path) for path in written if binding[path] > 1}
         common = {path for path, found in facts.items() if found.empty and not found.filled}
@@ -449,6 +455,21 @@ class _FolderPlacer:
                 f"Service {service} does not get the files that {path} has on the removed node "
                 f"{place_of(self._view, lost[0])}."
             )
+
+    def _warn_if_not_together(self, member: _Member) -> None:
+        """Warn if nothing holds a service that begins to share a written folder with another one of its stack."""
+        stack = stack_of(member.service)
+        paths = [path for path in new_paths(self._before, member.service.spec) if not _nodes_with(self._shared, path)]
+        fellows = members_of(self._view, SERVICE, stack) if stack and paths else ()
+        for other in sorted(fellows, key=name_of):
+            if other.id == member.service.id or other.pending_delete or other.retiring.pruned:
+                continue
+            for path, (theirs, writes) in product(sorted(paths), folders_to_place(other.spec).items()):
+                if (writes or member.writes[path]) and (is_below(path, theirs) or is_below(theirs, path)):
+                    self._findings.warnings.append(
+                        f"The services that mount {max(path, theirs, key=len)} may run on different nodes, where they "
+                        "do not see the same files. Constrain them to one node, or give the mounts 'x-any-node: true'."
+                    )
 
     def _warn_if_apart(self, chosen: Mapping[str, Sequence[Nodes]]) -> None:
         for path, own in chosen.items():
