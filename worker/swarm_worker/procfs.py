@@ -28,6 +28,11 @@ def is_in_background(pid: int) -> bool:
     return foreground_group > 0 and foreground_group != group
 
 
+def name_of_process_one(pid: int) -> bytes:
+    """Return the name of process 1 in the container of a process."""
+    return Path(f"/proc/{pid}/root/proc/1/comm").read_bytes().strip()
+
+
 def age_s(pid: int) -> float:
     """Return how long ago a process started."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) - stat(pid).start_time / os.sysconf("SC_CLK_TCK")

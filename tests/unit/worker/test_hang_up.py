@@ -100,14 +100,17 @@ async def test_a_script_with_a_nohup_job_is_left_whole(tmp_path: Path) -> None:
     assert len(living) == 3
 
 
-async def test_a_parent_that_does_not_reap_keeps_its_dead_child(tmp_path: Path) -> None:
+@pytest.mark.parametrize("process_one_is", [b"postgres", b"tini"])
+async def test_a_parent_that_does_not_reap_stays_only_next_to_postgres(tmp_path, monkeypatch, process_one_is) -> None:
+    monkeypatch.setattr(procfs, "name_of_process_one", lambda _: process_one_is)
     script = "sh -c 'sleep 1; echo begun; exec sleep 100' & exec sleep 100"
     process_one, file = start(["sh", "-c", script], tmp_path)
     await hang_up(file)
     has_ended = procfs.has_ended(int(file.stem))
-    os.killpg(int(file.stem), signal.SIGKILL)
+    if not has_ended:
+        os.kill(int(file.stem), signal.SIGKILL)
     process_one.communicate(timeout=60)
-    assert not has_ended
+    assert has_ended == (process_one_is != b"postgres")
 
 
 async def test_a_daemon_runs_on(tmp_path: Path) -> None:

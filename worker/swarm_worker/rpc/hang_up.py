@@ -99,7 +99,8 @@ class _Ending:
             self._held.let_reap(pid, children)
             self._offered |= children
             return
-        if staying or (children and pid not in self._held.refused):  # process 1 would get what it has not reaped
+        leaves_zombies = bool(children) and pid not in self._held.refused
+        if staying or (leaves_zombies and _minds_orphans(pid)):
             self._spared.add(pid)
             return
         with contextlib.suppress(OSError):
@@ -120,6 +121,13 @@ class _Ending:
                 return True
             return not is_killing and {signal.SIGHUP, signal.SIGINT} <= ignored  # a script's `&` ignores SIGINT
         return False
+
+
+def _minds_orphans(pid: int) -> bool:
+    """Say whether process 1 of this process's container would take a killed orphan for a crash of its own."""
+    with contextlib.suppress(OSError):
+        return procfs.name_of_process_one(pid) in (b"postgres", b"postmaster")
+    return False
 
 
 def _is_job(pid: int, parent: int) -> bool:
