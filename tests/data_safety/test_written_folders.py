@@ -167,15 +167,18 @@ def test_services_that_share_an_empty_folder_see_the_same_files(run, mount):
     assert hosts_of(run, "reader") == hosts_of(run)
 
 
-def test_so_do_those_that_docker_s_client_creates_one_by_one(run):
+@pytest.mark.parametrize("read", [PATH, "/srv"])
+@pytest.mark.parametrize("order", ["db one two", "one db two", "one two db"])
+def test_so_do_those_that_docker_s_client_creates_one_by_one(run, order, read):
     run.world.writes_at = "never"
-    for name, bind in (("shop_reader", f"{PATH}:ro"), ("shop_db", PATH)):
-        spec = binding(name, bind)
+    for name in order.split():
+        spec = binding(f"shop_{name}", PATH if name == "db" else f"{read}:ro")
         spec.annotations.labels[STACK_LABEL] = "shop"
         spec.replicated.replicas = 1
         run.request(CreateServiceRequest(spec=spec))
         run.world.settle()
-    assert hosts_of(run, "reader") == hosts_of(run)
+    (home,) = hosts_of(run)
+    assert hosts_of(run, "one") == hosts_of(run, "two") == [home]
 
 
 def test_a_wider_mount_of_the_same_files_keeps_the_slot(run):

@@ -26,7 +26,7 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import has_left, is_folder, is_wanted
+from swarm_api.states import has_left, is_folder
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.data.claims import (
@@ -43,10 +43,10 @@ from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
+from swarm_manager.core.mounts.stack_fellows import meeting_place
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.unkept_folders import warnings_about
-from swarm_manager.core.state.earlier_services import is_of_0_4
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, stack_of
 from swarm_manager.core.state.snapshot import View
@@ -300,30 +300,17 @@ class _FolderPlacer:
         if in_use := written & possible:
             return in_use if len(in_use) == 1 else facts.filled | in_use
         if facts.filled:
-            return facts.filled if facts.empty else frozenset()
+            return facts.filled if facts.empty else self._join_stack(service, facts)
         related = recorded_nodes(self._view, path) | facts.written_inside | facts.written_around
-        return related & (possible if facts.empty else self._silent) or self._join_stack(service, path) & facts.empty
+        return related & (possible if facts.empty else self._silent) or self._join_stack(service, facts)
 
-    def _join_stack(self, name: str, path: str) -> Nodes:
-        """Hold the stack's service that binds this empty folder already, and return its node.
-
-        Docker's client creates the services of a stack one by one, so they never meet in a group.
-        """
-        view, service = self._view, self._view.named(SERVICE, name) or Service()
-        members = members_of(view, SERVICE, stack_of(service)) if stack_of(service) else ()
-        staying = (
-            one for one in members if one.id not in self._placing and not (one.pending_delete or one.retiring.pruned)
-        )
-        others = [one for one in staying if path in folders_to_place(one.spec)]
-        specs = [one.spec for one in (service, *others)]
-        if not any(folders_to_place(spec).get(path) for spec in specs) or any(s.replicated.replicas > 1 for s in specs):
-            return frozenset()
-        tasks = (task for one in others for task in view.tasks_of_service(one.id).values())
-        nodes = frozenset(task.node_id for task in tasks if is_wanted(task) and task.node_id in self._having(path))
-        if len(nodes) != 1 or any(is_of_0_4(view, one) for one in others):
-            return frozenset()
-        self.places.setdefault(path, {}).update(dict.fromkeys(map(name_of, others), nodes))
-        return nodes
+    def _join_stack(self, name: str, facts: PathFacts) -> Nodes:
+        """Hold the other services of the stack that are about to share this folder, and return their node."""
+        service = self._view.named(SERVICE, name) or Service()
+        meeting = meeting_place(self._view, service, facts, self._placing)
+        for other, path in meeting.binds:
+            self.places.setdefault(path, {})[other] = meeting.nodes
+        return meeting.nodes
 
     def _on_removed_nodes(self, service: str, path: str) -> list[Copy]:
         """Return the service's copies of the folder if no node of the cluster has one."""

@@ -35,11 +35,14 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import Copy, checks_data, copy_on, holds_data, records_named
 from swarm_manager.core.data.folders import held_folders, holds_slots, is_tied, recorded_nodes, untie
 from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, keepings, writes_of
-from swarm_manager.core.data.mounts import bound_paths, machine_paths
+from swarm_manager.core.data.mounts import bound_paths, has_local_data, machine_paths
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.found_data import has_started
 from swarm_manager.core.orchestrate.late_writes import precedence, replace_successors, was_succeeded
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, created_ns, slot_key
+from swarm_manager.core.orchestrate.stale_clients import ask_for_restart
+from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.state.earlier_services import is_of_0_4
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -60,6 +63,7 @@ def record_claims(txn: PlanningTransaction, service_id: str) -> None:
             _tend(txn, service, folder, source, keeping)
             if folder != known:
                 store_folder(txn, folder)
+    _bring_reader_home(txn, service)
     writers = (task for task in txn.tasks_of_service(service_id).values() if task.status.container.written_binds)
     for task in sorted(writers, key=precedence):
         _judge_writes(txn, service, txn.tasks[task.id], terms)
@@ -139,6 +143,19 @@ def _tend(txn: PlanningTransaction, service: Service, folder: Volume, source: st
         _inherit_ties(txn, service, folder, lasting)
     if has_backups:
         _tie_started_slots(txn, service, folder)
+
+
+def _bring_reader_home(txn: PlanningTransaction, service: Service) -> None:
+    """Restart a service that only reads folders, and was placed at their writer after its task had another node."""
+    spec = service.spec
+    if spec.replicated.replicas != 1 or is_standalone(service) or service.pending_delete or has_local_data(spec.task):
+        return
+    places = [nodes for _, nodes in held_folders(txn, name_of(service), spec.task)]
+    tasks = txn.tasks_of_service(service.id).values() if places and not is_of_0_4(txn, service) else ()
+    for task in (task for task in tasks if is_wanted(task) and is_live(task) and task.node_id):
+        is_away = any(task.node_id not in nodes for nodes in places)
+        if is_away and not outdated_test(txn, service)(task):
+            ask_for_restart(txn, service, txn.now)
 
 
 def _judge_writes(txn: PlanningTransaction, service: Service, task: Task, terms: Mapping[str, Keeping]) -> None:

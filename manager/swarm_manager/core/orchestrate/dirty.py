@@ -28,7 +28,7 @@ from swarm_api.releases import cluster_version
 from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
-from swarm_api.states import is_standalone
+from swarm_api.states import is_folder, is_standalone
 from swarm_api.types_pb2 import (
     NODE_STATE_READY,
     NODE_STATE_UNKNOWN,
@@ -38,6 +38,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_STARTING,
 )
 
+from swarm_manager.core.data.claims import claims_on
 from swarm_manager.core.data.copies import BLOCKED
 from swarm_manager.core.data.folders import holds_slots
 from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
@@ -86,6 +87,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(FREED)  # a task that waits for its data names their backup
         if isinstance(event.old, BackupSeries) and event.old.run.holds_tasks:
             dirty.add(event.old.spec.node_id)  # its tasks may count as available again
+        if isinstance(event.new, Volume) and is_folder(event.new):
+            dirty |= _newly_placed(view, event.old if isinstance(event.old, Volume) else Volume(), event.new)
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):
@@ -148,6 +151,15 @@ def _changes_stop_order(event: Event) -> bool:
     """Whether a service that needs others changed, so that one of those may no longer have to outlive it."""
     versions = [service for service in (event.old, event.new) if isinstance(service, Service)]
     return any(service.spec.depends_on or shared_service(service.spec.task) for service in versions)
+
+
+def _newly_placed(view: View, old: Volume, new: Volume) -> set[str]:
+    """Return the ids of the services that were placed at a copy of the folder. Their tasks may be elsewhere."""
+    before, after = (
+        {(copy.node_id, claim.service) for copy in folder.data for claim in claims_on(copy) if claim.slot is None}
+        for folder in (old, new)
+    )
+    return {service.id for _, name in after - before if (service := view.named(SERVICE, name))}
 
 
 def _opened_or_closed(old: Volume, new: Volume) -> frozenset[str]:
