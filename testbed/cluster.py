@@ -22,7 +22,7 @@ from testbed.engine import DEFAULT_OPTIONS, EngineError
 from testbed.errors import HostUnavailable
 from testbed.host import Host
 from testbed.images import catalogue, seed
-from testbed.layout import MAX_HOSTS, Layout, default_engine, host_index, root_folder
+from testbed.layout import MAX_HOSTS, Layout, default_engine, default_store, host_index, root_folder
 from testbed.machine import Machine, new_ssh_key
 from testbed.switch import Switch
 
@@ -104,11 +104,13 @@ class Testbed:
         *,
         engines: bool = True,
         engine: str | None = None,
+        store: str | None = None,
     ) -> list[Host]:
         """Have hosts n1 to n<count> powered on, their engines answering and having these images. Idempotent.
 
         `engine_options` replaces DEFAULT_OPTIONS for this testbed from now on; so does `engines=False`, which spares
         hosts of managers alone their engines. `engine` is a version of `scripts/engine`; hosts that are up keep theirs.
+        `store` is the image store of new hosts, `classic` or `containerd`; without it TESTBED_STORE decides.
         """
         if not 1 <= count <= MAX_HOSTS:
             raise HostUnavailable(f"a testbed of {count} hosts cannot be made: ask for 1 to {MAX_HOSTS}")
@@ -118,10 +120,15 @@ class Testbed:
             self._choose_engine(engine or default_engine())
             self.switch.up()
             hosts = [self._host(self.layout.host_name(index + 1)) for index in range(count)]
+            if (store or default_store()) == "containerd":
+                for host in filter(seed.is_blank, hosts):
+                    host.engine.choose_containerd_store()
             self._boot(hosts, images)
         return hosts
 
-    def renew(self, count: int, images: Sequence[str] = (), *, engine: str | None = None) -> list[Host]:
+    def renew(
+        self, count: int, images: Sequence[str] = (), *, engine: str | None = None, store: str | None = None
+    ) -> list[Host]:
         """Throw all hosts with their disks away and boot new ones: quicker and surer than cleaning up.
 
         Without `engine` they have the machine's, or that of TESTBED_ENGINE.
@@ -130,7 +137,7 @@ class Testbed:
             in_parallel(lambda host: host.destroy(), self.hosts)
             self.layout.engine_programs.unlink(missing_ok=True)
         self.switch.down()
-        return self.up(count, images=images, engine=engine)
+        return self.up(count, images=images, engine=engine, store=store)
 
     def renew_machines(self, releases: Sequence[str], installed: Sequence[str] = ()) -> list[Machine]:
         """Throw all hosts away and boot a machine for each of these releases of Debian, with these packages."""
@@ -194,15 +201,15 @@ class Testbed:
     def _boot(self, hosts: Sequence[Host], names: Sequence[str]) -> None:
         images = catalogue.build(names) if names else []
         blank = [host for host in hosts if seed.is_blank(host)] if images else []
+        unseeded = [host for host in hosts if host not in blank]
         if blank and not seed.exists(blank[0], images):
             self.power_on(blank[0])
             catalogue.load(blank[:1], names)
             seed.capture(blank.pop(0), images)
-        for host in blank:
-            seed.plant(host, images)
+        unseeded += [host for host in blank if not seed.plant(host, images)]
         in_parallel(self.power_on, hosts)
         if names:
-            catalogue.load(hosts, names)
+            catalogue.load(unseeded, names)
 
     def _remember(self, options: Sequence[str] | None, engines: bool) -> None:
         kept = None if options is None or not engines else list(options)

@@ -27,6 +27,7 @@ DEFAULT_OPTIONS = ("--live-restore", "--userland-proxy=false")
 # What Docker's swarm mode, the peer in benchmarks, allows: it refuses live-restore.
 SWARM_MODE_OPTIONS: tuple[str, ...] = ()
 _CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
+_CONTAINERD_FEATURE = "containerd-snapshotter"
 
 
 class EngineError(CommandFailed):
@@ -58,6 +59,7 @@ class Engine:
         self.programs = host.folder / "engine"  # a link to those of another version than the testbed's, if any
         self.containerd_root = host.folder / "containerd"  # exists if containerd runs apart from dockerd
         self._settings_file = host.folder / "engine.json"
+        self._daemon_file = host.folder / "etc" / "docker" / "daemon.json"
 
     def configure(self, options: Sequence[str] = (), environment: Sequence[str] = ()) -> None:
         """From its next start on, give it these options after the testbed's, and these variables (`NAME=value`)."""
@@ -67,6 +69,15 @@ class Engine:
         """From its next start on it is the version in this folder (`engine_versions.fetch`), on this host alone."""
         self.programs.unlink(missing_ok=True)
         self.programs.symlink_to(programs)
+
+    def choose_containerd_store(self) -> None:
+        """From its next start on it has containerd's image store. Needs Docker 26 or later."""
+        self._daemon_file.parent.mkdir(parents=True, exist_ok=True)
+        self._daemon_file.write_text(json.dumps({"features": {_CONTAINERD_FEATURE: True}}))
+
+    def has_containerd_store(self) -> bool:
+        """Whether containerd's image store was chosen for it."""
+        return self._daemon_file.exists() and _CONTAINERD_FEATURE in self._daemon_file.read_text()
 
     def pid(self) -> int | None:
         """dockerd's pid on this machine, or None while it does not run."""
@@ -88,7 +99,14 @@ class Engine:
                 raise HostUnavailable(f"{self._host.name}: dockerd ended at once; its log says: {self._last_words()}")
             return self.answers()
 
-        return wait_until(ready, f"{self._host.name}: the start of the engine", timeout_s)
+        took_s = wait_until(ready, f"{self._host.name}: the start of the engine", timeout_s)
+        self._check_store()
+        return took_s
+
+    def _check_store(self) -> None:
+        """An old engine ignores the choice without a word."""
+        if self.has_containerd_store() and "io.containerd.snapshotter" not in str(self.request("GET", "/info")):
+            raise HostUnavailable(f"the engine of {self._host.name} has no containerd store: choose --engine 26 or 28")
 
     def _start_containerd(self, timeout_s: float) -> None:
         if all(process.name != "containerd" for process in self._host.processes()):
@@ -115,8 +133,7 @@ class Engine:
 
         With `apart`, containerd runs as packages set it up: on its own, and with its data outside of Docker's folder.
         """
-        settings = {"features": {"containerd-snapshotter": True}}
-        self._host.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps(settings))
+        self.choose_containerd_store()
         self.stop()
         if apart:
             wait_until(
@@ -126,8 +143,6 @@ class Engine:
             )
             self.containerd_root.mkdir(exist_ok=True)
         self.start()
-        if "io.containerd.snapshotter" not in str(self.request("GET", "/info")["DriverStatus"]):
-            raise HostUnavailable(f"the engine of {self._host.name} has no containerd store: choose --engine 26 or 28")
 
     def _end(self, number: int) -> None:
         pid = self.pid()

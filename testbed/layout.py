@@ -32,6 +32,14 @@ def default_engine() -> str | None:
     return os.environ.get("TESTBED_ENGINE") or None
 
 
+def default_store() -> str:
+    """The image store of new hosts."""
+    store = os.environ.get("TESTBED_STORE") or "classic"
+    if store not in ("classic", "containerd"):
+        raise TestbedError(f"TESTBED_STORE={store} names no image store: set it to classic or containerd")
+    return store
+
+
 @dataclass(frozen=True)
 class Layout:
     """Where everything of the testbed called `name` is."""
