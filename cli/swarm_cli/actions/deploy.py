@@ -3,10 +3,11 @@
 from collections.abc import Collection
 
 import click
+from swarm_api.compose._notes import Note, is_news
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import DeployStackResponse, StackChange
 from swarm_api.objects_pb2 import ObjectKind
-from swarm_api.project import Builder
+from swarm_api.project import Builder, Event
 from swarm_api.project import deploy as deploy_project
 
 from swarm_cli.actions.show_urls import show_urls
@@ -15,7 +16,7 @@ from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.document import print_document
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo, note, one_line, warn
 from swarm_cli.render.project_events import show_event
 from swarm_cli.render.stacks import show_changes, show_plan
 from swarm_cli.session import Session
@@ -39,6 +40,14 @@ def deploy(
     `build`: whether the images of services that have a build are made; None: those that are missing.  The tasks of the
     services in `replace` are replaced also if nothing changes.  Ends as `conclude` does.
     """
+    notes: list[Note] = []
+
+    def show_or_keep(event: Event) -> None:
+        if isinstance(event.text, Note):  # only the answer tells whether it is news
+            notes.append(event.text)
+        else:
+            show_event(event)
+
     response = deploy_project(
         session.client,
         project,
@@ -49,8 +58,11 @@ def deploy(
         recreate=replace,
         allow_mount_changes=allow_mount_changes,
         builder=Builder(local, quiet=wait.quiet),
-        progress=show_event,
+        progress=show_or_keep,
     )
+    for remark in notes:
+        if dry_run or is_news(remark, stack, response.changes):
+            note(one_line(remark))
     if response.previous_folder:
         warn(
             f"The stack {stack} was last deployed from {response.previous_folder}; if this is another project, give it "
@@ -72,10 +84,11 @@ def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry
         print_document(response, session.format)
     elif not wait.quiet:
         (show_plan if dry_run else show_changes)(response.changes)
-        for note in response.notes:
-            echo(note)
+        for decision in response.notes:
+            echo(decision)
     if not dry_run:
-        wait_for(session, running_services(response), wait)
+        created = [change.id for change in response.changes if change.action == StackChange.ACTION_CREATED]
+        wait_for(session, running_services(response), wait, created=created)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
         raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
 

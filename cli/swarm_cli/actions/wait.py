@@ -1,7 +1,7 @@
 """Waiting for services, as `--detach`, `--quiet` and `--timeout` say."""
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 
 import click
@@ -10,7 +10,7 @@ from swarm_api.objects_pb2 import Service
 
 from swarm_cli.actions.last_lines import last_lines_on_failure
 from swarm_cli.former_names import keep_former_names
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.progress import progress
 from swarm_cli.session import Session
 
@@ -26,10 +26,11 @@ class Wait:
     timeout_s: float = 0.0  #: 0: no limit
 
 
-def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
+def wait_for(session: Session, service_ids: Sequence[str], wait: Wait, *, created: Container[str] = ()) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
-    A timeout that the user did not choose leaves out the time that new tasks have to listen.
+    A timeout that the user did not choose leaves out the time that new tasks have to listen. The anonymous volumes
+    of the `created` services are named.
     """
     if wait.detach or not service_ids:
         return
@@ -46,11 +47,10 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
     for service in services:
         if service.paused:
             warn(f"{service}; 'swarm-cli unpause' resumes it.")
-        if service.anonymous_targets and not wait.quiet:
-            echo(
+        if service.anonymous_targets and service.service_id in created and not wait.quiet:
+            note(
                 f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "
-                "writes there keeps its data and stays on its node; mount a tmpfs there if they may be lost.",
-                err=True,
+                "writes there keeps its data and stays on its node."
             )
 
 

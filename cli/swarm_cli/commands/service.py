@@ -115,7 +115,7 @@ def create(image: str, args: tuple[str, ...], detach: bool, quiet: bool, timeout
     _apply(spec, {**given, "image": image, "args": args})
     created = session.client.services.create(spec, on_warning=warn)
     echo(created.id)
-    wait_for(session, [created.id], Wait(detach, quiet, timeout_s))
+    wait_for(session, [created.id], Wait(detach, quiet, timeout_s), created=[created.id])
 
 
 def name_from_image(image: str) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Container
 from typing import Any
 
 import click
+from swarm_api.compose._notes import Note
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_mounts import node_folder_warnings
@@ -36,7 +37,7 @@ from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, file_options
 from swarm_cli.render.document import format_document
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.services import service_table
 from swarm_cli.render.stacks import history_table
 from swarm_cli.render.text import Column, Table
@@ -180,8 +181,10 @@ def config(files: tuple[str, ...], profiles: tuple[str, ...], env_files: tuple[s
 def print_project(project: Project) -> None:
     """Print the project in full, after its warnings; ComposeError when it could not be deployed."""
     converted = convert(project, project.name)
-    for warning in (*converted.warnings, *node_folder_warnings(converted.request.services)):
-        warn(warning)
+    for warning in converted.warnings:
+        (note if isinstance(warning, Note) else warn)(warning)
+    for sentence in node_folder_warnings(converted.request.services):
+        note(sentence)
     form = "yaml" if current().format == "table" else current().format
     if form not in ("json", "yaml"):
         raise click.UsageError("A compose file is printed as yaml or json; a template has no effect on it")

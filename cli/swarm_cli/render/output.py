@@ -55,6 +55,11 @@ def warn(text: str) -> None:
     echo(f"Warning: {text}", err=True)
 
 
+def note(text: str) -> None:
+    """Print a remark that asks for nothing to standard error."""
+    echo(f"Note: {text}", err=True)
+
+
 def echo_titled(title: str, text: str) -> None:
     """Print a line that begins with a title, which is bold on a terminal."""
     click.echo(click.style(printable(title), bold=True) + printable(text))

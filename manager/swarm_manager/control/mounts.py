@@ -192,7 +192,8 @@ def _answer(terms: MountTerms, reply: Message) -> None:
         objections.append(WOULD_BE_REFUSED)
     warnings = getattr(reply, "warnings", [])
     warnings.extend([*_distinct(findings.warnings), *objections])
-    getattr(reply, "notes", warnings).extend(_distinct(findings.notes))
+    notes = [*findings.notes, *findings.reminders] if terms.is_dry_run else findings.notes
+    getattr(reply, "notes", warnings).extend(_distinct(notes))
 
 
 def _untie_excluded(view: View, service: Service, terms: MountTerms, now: Timestamp) -> None:

@@ -60,7 +60,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         if mount is None:
             continue
         if mount.type == Mount.TYPE_BIND and Path(mount.source).name == "docker.sock":
-            place.warnings.add(place.position, _ONE_NODE)
+            place.warnings.note(place.position, _ONE_NODE)
         if volume.kept_as:
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack
@@ -160,7 +160,7 @@ def _folder_volume(carried: CarriedFiles, name: str, target: str, *, read_only: 
 def _replace_by_volume(mount: Mount, carried: CarriedFiles, folder: Path, place: Section) -> None:
     name = carried.volume_for(Path(mount.source), folder)
     mount.CopyFrom(_folder_volume(carried, name, mount.target, read_only=mount.read_only))
-    place.warnings.add(
+    place.warnings.note(
         place.position,
         f"names a folder that is missing or empty: the data go to the volume {mount.source}, on the task's node.",
     )
@@ -252,7 +252,7 @@ def _mount(project: Project, names: Names, section: Section) -> Mount:
     bind, volume, tmpfs = (section.section(key) for key in ("bind", "volume", "tmpfs"))
     mount.bind_propagation = str(bind.take("propagation", ""))
     if option := bind.take("selinux"):
-        section.warnings.add(section.position, f"has the option {option!r} (SELinux), which is not supported yet.")
+        section.warnings.note(section.position, f"has the option {option!r} (SELinux), which is not supported yet.")
     mount.bind_create_source = bool(bind.take("create_host_path", has_bind_options))
     is_stated = _ANY_NODE_KEY in section
     takes_any_node = section.switch(_ANY_NODE_KEY)

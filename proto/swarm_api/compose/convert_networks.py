@@ -34,7 +34,7 @@ def network_spec(name: str, section: Section) -> NetworkSpec:
         section.warnings.add((*section.position, "enable_ipv4"), "is not supported yet: the network has IPv4.")
     ipam = section.section("ipam")
     if ipam.take("driver", "default") != "default":
-        ipam.warnings.add((*ipam.position, "driver"), "has no effect: the cluster assigns the addresses.")
+        ipam.warnings.note((*ipam.position, "driver"), "has no effect: the cluster assigns the addresses.")
     for item, position in ipam.items("config"):
         _add_subnet(spec, Section(item, position, section.warnings))
     ipam.finish()
@@ -52,7 +52,7 @@ def _add_subnet(spec: NetworkSpec, section: Section) -> None:
     if is_macvlan(spec):
         config.gateway = section.take("gateway", "")
     elif section.take("gateway"):
-        section.warnings.add((*section.position, "gateway"), "has no effect: each node has a gateway of its own.")
+        section.warnings.note((*section.position, "gateway"), "has no effect: each node has a gateway of its own.")
     if not is_ipv6_config(config):
         config.ip_range = section.take("ip_range", "")
         config.reserved.update({key: str(value) for key, value in section.take("aux_addresses", {}).items()})
@@ -64,7 +64,7 @@ def _add_subnet(spec: NetworkSpec, section: Section) -> None:
 def _driver(section: Section) -> str:
     driver = str(section.take("driver", OVERLAY))
     if driver in _REPLACED_DRIVERS:
-        section.warnings.add(
+        section.warnings.note(
             (*section.position, "driver"), f"is {driver!r}: an overlay network, which spans the nodes, is used instead."
         )
         return OVERLAY
@@ -126,7 +126,7 @@ def _further_names(project: Project, short: str, section: Section) -> list[str]:
     """The names that other keys than `networks` give a service: that of its container, and those in others' links."""
     names = []
     if name := section.take("container_name"):
-        section.warnings.add(
+        section.warnings.note(
             (*section.position, "container_name"),
             "names the service in its networks, and not a container: the cluster names those.",
         )
@@ -152,9 +152,9 @@ def reachable_ports(
     if not ports or engine_network is None:
         return ports
     if engine_network != "bridge":
-        section.warnings.add((*section.position, "ports"), f"has no effect with the network mode {engine_network}.")
+        section.warnings.note((*section.position, "ports"), f"has no effect with the network mode {engine_network}.")
         return []
-    section.warnings.add(
+    section.warnings.note(
         (*section.position, "ports"), "is published on the tasks' nodes only: the network mode is bridge."
     )
     for port in ports:

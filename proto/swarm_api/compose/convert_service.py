@@ -112,7 +112,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
     _depends_on(spec, names, project, short, section)
     for key in _WITHOUT_EFFECT:
         section.take(key)
-    section.finish(_REASONS)
+    section.finish(_REASONS, harmless=("attach", "container_name", "develop"))
     return spec
 
 
@@ -413,7 +413,7 @@ def _long_port(section: Section) -> list[PortConfig]:
         place = (*section.position, "host_ip")
         section.parsed(host_ip, ipaddress.ip_address, place)
         if common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS and host_ip == "::1":
-            section.warnings.add(section.position, f"is published on {LOOPBACK} in place of ::1.")
+            section.warnings.note(section.position, f"is published on {LOOPBACK} in place of ::1.")
             common.host_ip = LOOPBACK
         elif common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
             common.host_ip = section.parsed(host_ip, parse_ingress_address, section.position)

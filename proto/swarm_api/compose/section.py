@@ -3,12 +3,13 @@
 Converters take the keys they know; `finish` warns about the rest.  So no key is ignored silently.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
+from swarm_api.compose._notes import note_at
 from swarm_api.compose.interpolate import boolean_of, path_text
 from swarm_api.compose.reader import Document, Position
 
@@ -27,7 +28,14 @@ class Warnings:
 
     def add(self, position: Position, text: str) -> None:
         """`compose.yaml:7: services.web.build <text>`."""
-        self.sentences.setdefault(f"{self.document.where(position)}: {path_text(position)} {text}")
+        self.sentences.setdefault(self._sentence(position, text))
+
+    def note(self, position: Position, text: str) -> None:
+        """Add a warning that asks for nothing, and so is said only once (`_notes.py`)."""
+        self.sentences.setdefault(note_at(position, self._sentence(position, text)))
+
+    def _sentence(self, position: Position, text: str) -> str:
+        return f"{self.document.where(position)}: {path_text(position)} {text}"
 
     def attempt(self, work: Callable[[], _Result]) -> _Result | None:
         """The result; None when it failed: its ComposeError joins the problems, and the conversion continues."""
@@ -140,14 +148,15 @@ class Section:
         place = self.position if position is None else position
         return kind(f"{self.warnings.document.where(place)}: {path_text(place)}: {text.rstrip('.')}.")
 
-    def finish(self, reasons: Mapping[str, str] | None = None) -> None:
+    def finish(self, reasons: Mapping[str, str] | None = None, harmless: Container[str] = ()) -> None:
         """Warn about every key that was not taken; `reasons` says why a key has no effect."""
         for key, value in self._rest.items():
             if value is None or value == [] or key.startswith("x-"):
                 continue
             reason = (reasons or {}).get(key)
             text = f"has no effect: {reason}" if reason else "is not supported yet and has no effect"
-            self.warnings.add((*self.position, key), f"{text}.")
+            say = self.warnings.note if key in harmless else self.warnings.add
+            say((*self.position, key), f"{text}.")
 
 
 def pairs(value: Any) -> dict[str, str | None]:

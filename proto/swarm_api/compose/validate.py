@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError
+from swarm_api.compose._notes import note_at
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
 from swarm_api.compose.route_entries import ROUTES_KEY, route_secrets
@@ -115,11 +116,16 @@ def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:
             missing |= {volume: name for volume in named_volumes(service) if volume not in defined}
     if missing:
         data["volumes"] = defined | dict.fromkeys(missing)
-    return [
-        f"{document.where(('services', name, 'volumes'))}: services.{name}.volumes names the volume {volume!r}, which "
-        f"the file does not define: it is created{hints.ending(volume, defined)}"
-        for volume, name in missing.items()
-    ]
+    warnings: list[str] = []
+    for volume, name in missing.items():
+        position = ("services", name, "volumes")
+        sentence = (
+            f"{document.where(position)}: services.{name}.volumes names the volume {volume!r}, which the file does not "
+            f"define: it is created{hints.ending(volume, defined)}"
+        )
+        may_be_misspelt = bool(defined)  # a file that defines no volume at all means it so
+        warnings.append(sentence if may_be_misspelt else note_at(position, sentence))
+    return warnings
 
 
 def reference_problems(document: Document, data: Mapping[str, Any], *, is_whole: bool) -> Iterator[Problem]:

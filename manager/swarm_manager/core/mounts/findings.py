@@ -19,7 +19,8 @@ class Findings:
 
     objections: list[str] = field(default_factory=list)  #: the change is made only with the user's consent
     warnings: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)  #: harmless, and new with this change
+    reminders: list[str] = field(default_factory=list)  #: harmless, and said before: only a plan repeats them
 
 
 @dataclass(slots=True)

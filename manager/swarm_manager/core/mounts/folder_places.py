@@ -425,7 +425,8 @@ class _FolderPlacer:
         is_there = bool(nodes & self._having(path) or nodes & had & self._silent)
         copy = copy_on(self._view.named(VOLUME, path), min(nodes))
         absent = "is missing" if copy is not None and holds_data(copy) else "is made"
-        findings.notes.append(
+        is_known = is_there and recorded == nodes
+        (findings.reminders if is_known else findings.notes).append(
             f"The folder {path} {'is' if is_there else absent} on {where}; service {name} runs only there."
         )
 

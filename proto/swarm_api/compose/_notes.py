@@ -1,0 +1,43 @@
+"""Notes: the remarks on a compose file that ask for nothing.
+
+A warning means that something needs doing, so every deploy repeats it. A note only says how the cluster takes a key.
+Plans show all notes, and a deploy those about what it introduces. Programs find both kinds among the warnings.
+"""
+
+from collections.abc import Sequence
+
+from swarm_api.compose.reader import Position
+from swarm_api.control_pb2 import StackChange
+from swarm_api.naming import name_in_stack
+from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.syntax.field_names import key_of
+
+#: The keys whose fields a deploy changes when a key of a service changes, if they are not just its own.
+_SHOWS_IN = {"volumes": ("volumes", "configs")}
+
+
+class Note(str):  # noqa: SLOT000 - a text cannot have slots
+    """A harmless warning."""
+
+    position: Position  #: of the key that it is about
+
+
+def note_at(position: Position, sentence: str) -> Note:
+    """Mark a sentence about a key as harmless."""
+    note = Note(sentence)
+    note.position = position
+    return note
+
+
+def is_news(note: Note, stack: str, changes: Sequence[StackChange]) -> bool:
+    """Say whether a deploy has created the service or a network that the note is about, or changed the note's key."""
+    section, short, *keys = note.position
+    if section != "services":
+        networks = (change for change in changes if change.kind == ObjectKind.OBJECT_KIND_NETWORK)
+        return any(change.action == StackChange.ACTION_CREATED for change in networks)
+    key = str(keys[0]) if keys else ""
+    for change in changes:
+        if change.kind == ObjectKind.OBJECT_KIND_SERVICE and change.name == name_in_stack(stack, str(short)):
+            changed_keys = set(map(key_of, change.changed.split(", ")))
+            return change.action == StackChange.ACTION_CREATED or not changed_keys.isdisjoint(_SHOWS_IN.get(key, [key]))
+    return False
