@@ -20,7 +20,7 @@ def push_image(client: Client, name: str, *, progress: Progress = ignore) -> str
     try:
         spread_image(client, name, image_id, progress, from_manager=True)  # a worker could claim it, and never deliver
     except (NotFoundError, ImageError):  # no manager has it, or none that delivers it
-        image_id = _upload(client, name, progress)
+        image_id = _upload(client, name, image_id, progress)
         spread_image(client, name, image_id, progress)
     return image_id
 
@@ -39,12 +39,12 @@ def spread_image(client: Client, name: str, image_id: str, progress: Progress, *
         raise ImageError(f"The image {name} is not on {', '.join(sorted(failed))}; run the command again to continue.")
 
 
-def _upload(client: Client, name: str, progress: Progress) -> str:
-    """Send an image to the node that the managers choose, and return its id."""
+def _upload(client: Client, name: str, local_id: str, progress: Progress) -> str:
+    """Send an image to the node that the managers choose, and return its id, which `local_id` need not be."""
     nodes: list[str] = []
     try:
         with tempfile.NamedTemporaryFile(prefix="swarm-image-") as file:
-            file.writelines(docker.save(name))
+            file.writelines(docker.save(local_id))  # for a name without a tag, Docker would save all tags
             file.flush()
             saved = SavedImage(Path(file.name))
             sent_bytes = client.images.upload(ImageOnNode(name=name), saved, on_node=nodes.append)

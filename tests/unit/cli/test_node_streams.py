@@ -309,6 +309,19 @@ def test_a_push_does_not_depend_on_a_worker_that_claims_the_image(
     assert "sent" not in swarm("image", "push", "web:2").err
 
 
+def test_a_push_of_a_name_without_a_tag_sends_no_other_tag(
+    swarm: Run, engines: dict[str, Engine], tmp_path: Path
+) -> None:
+    """Given a repository, `docker save` writes the images of all its tags."""
+    older = Content(b"older")
+    (tmp_path / "layer").write_bytes(older.layer)
+    (tmp_path / "all.tar").write_bytes(b"".join(loadable(older.config, {digest_of(older.layer): tmp_path / "layer"})))
+    saves = f"save/web) /bin/cat {tmp_path}/all.tar;; save/*) /bin/cat {tmp_path}/web.tar;;"
+    (tmp_path / "docker").write_text(f"#!/bin/sh\ncase $1/$2 in {saves} *) echo {WEB.id};; esac\n")
+    assert swarm("image", "push", "web").code == 0
+    assert [list(engine.names.values()) for engine in engines.values()] == [[WEB.id]] * 2
+
+
 def test_a_node_that_never_counts_does_not_hold_up_the_sizes(
     swarm: Run, leader: Leader, data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
