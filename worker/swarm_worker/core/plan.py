@@ -22,6 +22,8 @@ Theory of operation
     While the machine shuts down, nothing starts.  Running tasks are first reported as ending, which withdraws their
     traffic, and then stopped.  They count as interrupted, as after a power loss.
 
+    A failed health check ends a task, unless it is a readiness check, or the task has local data and has never passed.
+
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
@@ -33,6 +35,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
+from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec.networks import uses_host_network
 from swarm_api.states import UNHEALTHY_IN_0_1, was_given_files
 from swarm_api.types_pb2 import TaskState
@@ -209,7 +212,7 @@ def _record_health(record: TaskRecord, container: Container) -> None:
     record.started = True
     is_readiness = record.task.spec.container.healthcheck.readiness
     output = " ".join(container.health_output.split()) or "its health check failed"
-    if container.health is Health.UNHEALTHY and not is_readiness:
+    if container.health is Health.UNHEALTHY and not (is_readiness or _is_first_start_on_data(record)):
         record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY_IN_0_1, f"unhealthy: {output}", unhealthy=True)
     elif _awaits_post_start(record):
         _run_post_start(record, container)
@@ -221,6 +224,10 @@ def _record_health(record: TaskRecord, container: Container) -> None:
         _record_unready(record, "neither the service nor its image has a health check")
     else:
         record.advance(TaskState.TASK_STATE_RUNNING, "running")
+
+
+def _is_first_start_on_data(record: TaskRecord) -> bool:
+    return record.state < TaskState.TASK_STATE_RUNNING and works_on_local_data(record.task, record.status().container)
 
 
 def _record_unready(record: TaskRecord, reason: str) -> None:

@@ -38,7 +38,7 @@ def container(inspected: Json) -> Container:
         oom_killed=bool(state.get("OOMKilled")),
         error=state.get("Error") or "",
         paused=bool(state.get("Paused")),
-        health=Health.HEALTHY if is_check_interrupted(inspected) else health(state),
+        health=_health_before_pause(state) if is_check_interrupted(inspected) else health(state),
         health_output=health_output(state),
         stop_signal=config.get("StopSignal") or "SIGTERM",
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
@@ -92,6 +92,11 @@ def is_check_interrupted(inspected: Json) -> bool:
     retries = (inspected["Config"].get("Healthcheck") or {}).get("Retries") or _DEFAULT_RETRIES
     is_unhealthy = bool(state.get("Running")) and health(state) is Health.UNHEALTHY
     return is_unhealthy and state["Health"].get("FailingStreak", retries) < retries
+
+
+def _health_before_pause(state: Json) -> Health:
+    has_passed = any(entry.get("ExitCode") == 0 for entry in state["Health"].get("Log") or ())
+    return Health.HEALTHY if has_passed else Health.STARTING
 
 
 def health_output(state: Json, limit: int = 400) -> str:

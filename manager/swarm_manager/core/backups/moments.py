@@ -7,12 +7,12 @@ from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest
 from swarm_api.objects_pb2 import Task
 from swarm_api.releases import Release, cluster_version
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
 from swarm_manager.core.backups.restore_places import mounted_together
 from swarm_manager.core.backups.runs import tasks_with
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_starting_on_data
 from swarm_manager.core.state.snapshot import View
 
 
@@ -45,6 +45,15 @@ def resting_tasks(view: View, group: Iterable[BackupSeries]) -> list[Task]:
     """Return the tasks that the runs of these series stop or pause."""
     resting = (series for series in group if series.run.policy.consistency)
     return [task for series in resting for task in tasks_with(view, name_of(series), series.spec.node_id)]
+
+
+def first_start_in_the_way(view: View, group: Iterable[BackupSeries]) -> str:
+    """Say which task the runs must not stop yet, as a sentence without a full stop; empty if there is none."""
+    stopping = (series for series in group if series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP)
+    task = next(filter(is_starting_on_data, resting_tasks(view, stopping)), None)
+    if task is None:
+        return ""
+    return f"A task of {task.service_annotations.name} is still starting, and a stop could cut an import short"
 
 
 def in_one_pause(requests: Sequence[StoreSnapshotRequest]) -> StoreSnapshotRequest:

@@ -40,7 +40,15 @@ from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.schedule.pipeline import waits_for_node
-from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.objects import (
+    awaits_proof,
+    has_long_first_start,
+    is_assigned,
+    is_live,
+    is_proven,
+    proven_since_ns,
+    was_proven,
+)
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 
@@ -305,6 +313,13 @@ def _waiting_for(view: View, wanted: list[Task]) -> str:
         return f"{_place(view, unproven)} {missing_proof(unproven)}"
     if task is None:
         return ""
+    if has_long_first_start(task):
+        name = task.service_annotations.name
+        return (
+            f"{_place(view, task)} is {task.status.err.rstrip('.')}. It may be importing, upgrading or recovering its "
+            f"data, so it runs on without traffic until its check passes. If 'swarm-cli service logs {name}' shows no "
+            "such work, deploy a correction"
+        )
     if unready:
         return f"{_place(view, task)} is {task.status.err}"
     if task.status.state == TASK_STATE_RUNNING and (node := view.nodes.get(task.node_id)) is not None:

@@ -12,7 +12,7 @@ from swarm_manager.core.orchestrate.spec_changes import is_replacing, monitor_ns
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.routes.declared import is_routed
-from swarm_manager.core.state.objects import awaits_proof, is_live, was_proven
+from swarm_manager.core.state.objects import awaits_proof, has_long_first_start, is_live, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 
@@ -44,7 +44,8 @@ def is_crashing(view: View, service: Service, now_ns: int) -> bool:
 
 def _never_worked(view: View, service: Service, now_ns: int) -> bool:
     tasks = _own_tasks(view, service)
-    if service.HasField("restart_asked_at") or not any(is_failure(task.status) or awaits_proof(task) for task in tasks):
+    is_in_doubt = any(is_failure(task.status) or awaits_proof(task) or has_long_first_start(task) for task in tasks)
+    if service.HasField("restart_asked_at") or not is_in_doubt:
         return False
     if not service.update_status.failed and min(map(created_ns, tasks)) > _released_ns(service) + _YOUNG_NS:
         return False

@@ -4,6 +4,8 @@ A task of the current spec, created since the update started, counts if it fails
 within `monitor` after that.  So does one that has been unready since such a moment, one whose proof is overdue, and a
 server that exits with 0.  Failures from before a user resumed the update do not count.
 
+A long first start on local data counts only if a failure action is named, and no fallback ends it.
+
 Unless a failure action is named, a slot in which a paused update has not worked takes its fallback (`slot_release`).
 All slots do if a dependency went back just after they came: their release has never run with its earlier one.
 """
@@ -27,7 +29,14 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, c
 from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.objects import (
+    has_long_first_start,
+    is_assigned,
+    is_proven,
+    is_starting_on_data,
+    proven_since_ns,
+    was_proven,
+)
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -41,6 +50,8 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     """Say whether the task counts as a failure of the service's update."""
     if is_overdue(task):
         return is_wanted(task) and not reconciler.is_outdated(task)
+    if has_long_first_start(task) and _allows_fallback(reconciler.service):
+        return False
     is_unready = task.status.unready and is_wanted(task)
     if not (is_unready or is_failure(task.status) or _has_quit(task)) or not is_of_update(reconciler, task):
         return False
@@ -109,7 +120,7 @@ def fall_back(reconciler: ServiceReconciler, slot: Slot, *, with_dependency: boo
         reconciler.set_desired(slot, newest, TASK_STATE_SHUTDOWN)
         return
     revision = fallback_revision(txn, reconciler.service, newest)
-    if revision is None or not _allows_fallback(reconciler.service):
+    if revision is None or not _allows_fallback(reconciler.service) or is_starting_on_data(newest):
         return
     if not with_dependency and _has_worked_in(reconciler, slot):
         return

@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import way_out
+from swarm_manager.core.state.objects import has_long_first_start
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 
@@ -103,6 +104,11 @@ def _end_of_wait(view: View, trouble: Trouble) -> str:
         return "Bring the data back, restore a backup, or give them up so that the task starts empty."
     if is_overdue(trouble.task):
         return "Read its log. Make it listen on that port of 0.0.0.0, or change the service's listen timeout."
+    if has_long_first_start(trouble.task):
+        return (
+            "It may be importing, upgrading or recovering its data, so it runs on without traffic until its check "
+            "passes. If its log shows no such work, deploy a correction, roll back or restart it."
+        )
     if trouble.cause is Cause.TASK_UNREADY:
         return "Read its log. It is not restarted, and gets traffic again when its check passes."
     if trouble.cause is Cause.NO_ADDRESS:

@@ -12,7 +12,7 @@ from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
 from swarm_api.releases import Release, cluster_version
-from swarm_api.states import LEFT_IN_0_1, is_standalone, is_wanted, may_advance
+from swarm_api.states import LEFT_IN_0_1, UNHEALTHY_IN_0_1, is_standalone, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -57,6 +57,8 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
         reported = copy_of(reported)  # a daemon that has started again may not know that the task was ready once
         reported.state = TASK_STATE_RUNNING
         reported.host_ports.extend(old.host_ports)
+        if not task.spec.container.healthcheck.readiness:  # so it has spared the task as if this were its first start
+            reported = _ended_as_unhealthy(reported)
     is_same_state = reported.state == old.state and is_live(task)
     if not is_same_state and not may_advance(old.state, reported.state):
         return task
@@ -91,6 +93,13 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     if old.container.HasField("sockets"):
         _keep_sockets(old, status, now)
     return task if status == old else new
+
+
+def _ended_as_unhealthy(unready: TaskStatus) -> TaskStatus:
+    error = f"unhealthy: {' '.join(unready.container.health.split()) or 'its health check failed'}"
+    return TaskStatus(
+        state=TASK_STATE_FAILED, message=UNHEALTHY_IN_0_1, err=error, unhealthy=True, container=unready.container
+    )
 
 
 def _keep_sockets(old: TaskStatus, status: TaskStatus, now: Timestamp) -> None:

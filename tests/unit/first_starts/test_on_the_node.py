@@ -1,0 +1,69 @@
+"""A node does not end a task with local data for a health check that it has never passed."""
+
+import pytest
+from swarm_api.objects_pb2 import Task
+from swarm_api.types_pb2 import Mount
+from swarm_worker.core import events
+from swarm_worker.core.events import AnonymousVolume, Health
+
+from tests.unit.worker.story import Story, container, make_task
+
+FAILS = events.HealthChanged("t1", "c1", Health.UNHEALTHY, "no answer")
+PASSES = events.HealthChanged("t1", "c1", Health.HEALTHY)
+VOLUME = Mount(type=Mount.TYPE_VOLUME, source="data", target="/data")
+FOLDER = Mount(type=Mount.TYPE_BIND, source="/srv/db", target="/data")
+WRITES_FOLDER = events.VolumesWritten("t1", (), frozenset({"/data"}))
+
+
+def task_with(*mounts: Mount) -> Task:
+    task = make_task()
+    task.spec.container.mounts.extend(mounts)
+    return task
+
+
+def writes_image_volume(*, has_data: bool) -> events.VolumesWritten:
+    return events.VolumesWritten("t1", (AnonymousVolume("a" * 64, "/data", has_data),), frozenset())
+
+
+@pytest.mark.parametrize(
+    ("mounts", "news", "state"),
+    [
+        ([VOLUME], [], "starting"),
+        ([FOLDER], [WRITES_FOLDER], "starting"),
+        ([], [writes_image_volume(has_data=True)], "starting"),
+        ([], [], "failed"),
+        ([FOLDER], [], "failed"),
+        ([], [writes_image_volume(has_data=False)], "failed"),
+        ([Mount(type=Mount.TYPE_VOLUME, source="data", target="/data", read_only=True)], [], "failed"),
+        (
+            [Mount(type=Mount.TYPE_BIND, source="/srv/db", target="/data", bind_any_node=True)],
+            [WRITES_FOLDER],
+            "failed",
+        ),
+    ],
+)
+def test_only_local_data_spare_it(mounts: list[Mount], news: list[events.Event], state: str) -> None:
+    story = Story().brought_up(task_with(*mounts), Health.STARTING)
+    for event in (*news, FAILS):
+        story.happens(event)
+    assert story.states[-1] == state
+
+
+def test_it_joins_when_it_passes_and_is_like_any_other_from_then_on() -> None:
+    story = Story().brought_up(task_with(VOLUME), Health.STARTING)
+    assert story.happens(FAILS) == []
+    assert story.last.unready
+    story.happens(PASSES)
+    assert story.states[-1] == "running"
+    assert not story.last.unready
+    story.happens(FAILS)
+    assert story.last.unhealthy
+
+
+def test_a_daemon_that_starts_again_spares_one_that_recovers_in_the_folder_of_its_slot() -> None:
+    saved = task_with(FOLDER)
+    saved.data.add(name="/srv/db", id="1")
+    story = Story(engine=False)
+    story.assigned(saved)
+    assert story.happens(events.EngineUp((container(health=Health.UNHEALTHY),))) == []
+    assert story.last.unready
