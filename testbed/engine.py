@@ -198,6 +198,13 @@ class Engine:
         listed = self.request("GET", "/images/json")
         return {name for image in listed for name in image["RepoTags"] or []}
 
+    def config_digest(self, name: str) -> str:
+        """The digest of an image's config: its id in the classic store, and in a cluster with either store."""
+        engine_id = self.request("GET", f"/images/{name}/json")["Id"]
+        index = self._host.run(["sh", "-c", f"docker save {engine_id} | tar -xO manifest.json"]).stdout
+        (entry,) = json.loads(index)
+        return f"sha256:{Path(entry['Config']).stem}"
+
     def load(self, archive: Path) -> None:
         """Load a `docker save` archive."""
         with archive.open("rb") as stream:

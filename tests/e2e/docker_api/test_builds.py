@@ -38,8 +38,8 @@ def test_all_engines_have_a_rebuilt_tag_when_the_build_ends(swarm, docker, conte
     docker(*BUILD, "-t", "rebuilt", context)
     (context / "word").write_text("new")
     image_id = docker(*BUILD, "-q", "-t", "rebuilt", context)
-    asked = [docker, *map(engine_of, swarm.hosts)]
-    assert {client("inspect", "--format={{.Id}}", "rebuilt") for client in asked} == {image_id}
+    assert docker("inspect", "--format={{.Id}}", "rebuilt") == image_id
+    assert {host.engine.config_digest("rebuilt") for host in swarm.hosts} == {image_id}
     assert word_in(docker, "rebuilt") == "new"
     assert "build image on node n4 (rebuilt:latest)" in swarm.cli("audit").stdout
 

@@ -19,7 +19,7 @@ from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.engine.first_network import despite_lost_first_network
-from swarm_worker.engine.images import DockerImages
+from swarm_worker.engine.images import DockerImages, id_start
 from swarm_worker.engine.log_settings import EngineLogSettings
 from swarm_worker.engine.mac_addresses import correct_mac_addresses
 from swarm_worker.engine.mount_points import make_mount_points
@@ -199,6 +199,8 @@ class DockerRuntime:
             raise RefusedError(unsupported)
         self._refuse_detours(order.task)
         body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
+        if id_start(body["Image"]) and (image := DockerImages(self._api).inspect(body["Image"])):
+            body["Image"] = image.engine_id  # the containerd store has ids of its own
         body["HostConfig"]["PortBindings"] = around_resolvers(body["HostConfig"]["PortBindings"])
         body["HostConfig"]["LogConfig"] = self._log_settings.bounded_config(body)
         # The engine drops the image's command only for an entrypoint.

@@ -1,4 +1,7 @@
-"""Reads which layers of an image the containerd store has. It changes nothing there.
+"""Reads an image's id in the containerd store, and which of its layers the store has. It changes nothing there.
+
+The cluster and the classic store call an image by the digest of its config.  The containerd store calls it by that of
+its manifest or index, which differs with the way that the image came.
 
 Before Docker 29.9, a pull leaves out each layer that is unpacked already, even if the store has it only in another
 compression.  That is common in a cluster: nodes send plain layers, and registries compressed ones.  Such a hollow image
@@ -12,6 +15,15 @@ from typing import Any, NamedTuple
 
 from swarm_api.images.image_archive import Blob, layers_of
 from swarm_api.images.image_names import is_digest
+
+_UNREADABLE = (
+    OSError,
+    ValueError,
+    LookupError,
+    TypeError,
+    AttributeError,
+    RecursionError,
+)  # a registry wrote the files
 
 
 class StoredImage(NamedTuple):
@@ -36,9 +48,18 @@ def read_image(folder: Path, engine_id: str) -> StoredImage | None:
             for digest, layer in zip(layers_of(config), manifest["layers"], strict=True)
             if _file(folder, layer["digest"]).exists()
         }
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):  # a registry wrote the files
+    except _UNREADABLE:
         return None
     return StoredImage(config, blobs)
+
+
+def read_id(folder: Path, engine_id: str) -> str | None:
+    """Return the digest of an image's config, under the same conditions."""
+    try:
+        (manifest,) = _manifests(folder, engine_id)
+        return str(manifest["config"]["digest"])
+    except _UNREADABLE:
+        return None
 
 
 def _manifests(folder: Path, digest: str) -> Iterator[dict[str, Any]]:

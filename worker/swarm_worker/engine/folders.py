@@ -17,6 +17,7 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.objects_pb2 import Disk
 
 from swarm_worker.engine.api import DockerApi
+from swarm_worker.engine.content_store import read_id
 from swarm_worker.engine.parse import Json
 
 #: For engines that do not name it: the socket of a containerd that Docker has started, and that of the system's.
@@ -34,6 +35,12 @@ class Storage(NamedTuple):
     is_containerd: bool
     folder: Path | None  # Docker's
     content_folder: Path | None = None  # containerd's, with the manifests, configs and layers of images
+
+    def id_of(self, engine_id: str) -> str:
+        """Return what all nodes call an image; the engine's own id if only an export would tell. Blocks."""
+        if self.content_folder is None:
+            return engine_id
+        return read_id(on_machine(self.content_folder), engine_id) or engine_id
 
     def fullest_disk(self) -> Disk | None:
         """Return the engine's disk with the least room: tasks need both, for their volumes and for their images."""

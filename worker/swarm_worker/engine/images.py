@@ -20,6 +20,7 @@ from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, Refused
 
 _ARCHIVE_TIMEOUT_S = 1800  # the engine is silent while it packs or unpacks a whole image
 _STORAGE_FRESH_S = 5.0  # it changes only when the engine starts again
+_ID_START = re.compile("(?:sha256:)?([0-9a-f]{12,64})")
 
 
 class Inspected(NamedTuple):
@@ -31,6 +32,12 @@ class Inspected(NamedTuple):
     size_bytes: int
     platform: Platform | None = None
     has_layer_folders: bool = False  # the engine names them, which it never does with the containerd store
+
+
+def id_start(name: str) -> str:
+    """Return `sha256:` and the digits if a name may be an id or the start of one, else an empty string."""
+    digits = _ID_START.fullmatch(name)
+    return f"sha256:{digits[1]}" if digits else ""
 
 
 class DockerImages:
@@ -51,10 +58,12 @@ class DockerImages:
 
     def all(self) -> list[Image]:
         """All, without the intermediate ones of builds."""
+        storage = self.storage()
         with self._api.call(LONG_TIMEOUT_S) as client:
             used = {container["ImageID"] for container in client.containers(all=True)}
             return [
                 Image(
+                    id=storage.id_of(one["Id"]),
                     engine_id=one["Id"],
                     names=parse.image_names(one, "RepoTags"),
                     digests=parse.image_names(one, "RepoDigests"),
@@ -67,7 +76,20 @@ class DockerImages:
             ]
 
     def inspect(self, name: str) -> Inspected | None:
-        """The image of this name or engine id; None if there is none."""
+        """The image of this name or id, be it the engine's or the cluster's; None if there is none."""
+        return self._inspect(name) or self._with_cluster_id(name)
+
+    def _with_cluster_id(self, name: str) -> Inspected | None:
+        """Search the containerd store, whose engine knows an image by another id than the cluster does."""
+        start = id_start(name)
+        if not start or not (storage := self.storage()).content_folder:
+            return None
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            engine_ids = {storage.id_of(engine_id): engine_id for engine_id in client.images(quiet=True)}
+        found = [engine_id for image_id, engine_id in engine_ids.items() if image_id.startswith(start)]
+        return self._inspect(found[0]) if len(found) == 1 else None
+
+    def _inspect(self, name: str) -> Inspected | None:
         with contextlib.suppress(ImageMissingError, NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
             found = client.inspect_image(engine_name(name))
             layers = found["RootFS"].get("Layers") or []

@@ -16,7 +16,7 @@ from swarm_api.releases import VERSION
 from swarm_worker import procfs
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.engine.folders import storage_of
+from swarm_worker.engine.folders import Storage, storage_of
 from swarm_worker.net.kernel.host import LastingPorts, listening_ports, routed_ipv6_subnets, routed_subnets
 from swarm_worker.tasks.runtime import EngineError
 
@@ -37,7 +37,8 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
     except EngineError as problem:
         description.engine_error = str(problem)
         return description
-    description.MergeFrom(NodeDescription(images=_images(api, timeout_s), disk=storage_of(api, info).fullest_disk()))
+    storage = storage_of(api, info)
+    description.MergeFrom(NodeDescription(images=_images(api, storage, timeout_s), disk=storage.fullest_disk()))
     description.engine.CopyFrom(parse.engine_description(info))
     description.platform.os = info.get("OSType") or description.platform.os
     description.platform.architecture = parse.architecture(info.get("Architecture") or platform.machine())
@@ -50,7 +51,7 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
     return description
 
 
-def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
+def _images(api: DockerApi, storage: Storage, timeout_s: int) -> Iterator[ReportedImage]:
     """The newest images that have names, as many as fit. An engine that is slow to list them still takes tasks."""
     try:
         with api.call(timeout_s) as client:
@@ -60,7 +61,7 @@ def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
     room_bytes = MAX_REPORT_BYTES
     for image in sorted(listed, key=lambda one: (-one["Created"], one["Id"])):
         names, digests = parse.image_names(image, "RepoTags"), parse.image_names(image, "RepoDigests")
-        named = report_of(Image(id=image["Id"], engine_id=image["Id"], names=names, digests=digests))
+        named = report_of(Image(id=storage.id_of(image["Id"]), engine_id=image["Id"], names=names, digests=digests))
         if named.names and named.ByteSize() <= room_bytes:
             room_bytes -= named.ByteSize()
             yield named

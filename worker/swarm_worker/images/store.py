@@ -172,7 +172,7 @@ class ImageStore:
         images = self.engine.all()
         for image in images:
             note = self._note(image.engine_id)
-            image.id = self.known_id(image.engine_id)
+            image.id = note.id or image.id or image.engine_id
             image.is_managed = bool(note.used_at_s) and all(one in note.names or digest_in(one) for one in image.names)
         return images
 
