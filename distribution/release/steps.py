@@ -14,7 +14,7 @@ DATA_MODES = ("releases", "backups", "containers", "plain", "replicas", "budgets
 #: Arguments that shorten a file soak_NAME.py. The other files play each of their cases once.
 _SHORTENED = {"kernels": ("-k", "bookworm or not test_networks")}
 #: Left over in a shell, variables that begin like these would change what the tests prove.
-_NOT_INHERITED = ("PYTEST_ADDOPTS", "SOAK_", "FUZZ_", "TESTBED_ENGINE", "RAFTSWARM_KEEP")
+_NOT_INHERITED = ("PYTEST_ADDOPTS", "SOAK_", "FUZZ_", "TESTBED_ENGINE", "TESTBED_STORE", "RAFTSWARM_KEEP")
 
 
 @dataclass(frozen=True)
@@ -79,6 +79,7 @@ def soaks(checkout: Path) -> Iterator[Step]:
     yield Step("soak traefik", (soak, "traefik", "--seed", "1", "--rounds", "100"))
     yield Step("soak network", (soak, "network", "--seconds", "0"))  # each fault once
     yield Step("soak python", (soak, "python", "-n", "2", "--dist", "loadfile"), is_pytest=True)
+    yield Step("soak containerd", (soak, "containerd"), is_pytest=True)
     for file in sorted(checkout.glob("tests/e2e/soak_*.py")):
         name = file.stem.removeprefix("soak_")
         seeded = () if name == "oracle" else ("env", "SOAK_SEED=1")  # the oracle has a fixed list of its own

@@ -15,6 +15,7 @@ from testbed.host import Host
 from testbed.process import run
 from testbed.registry import USER, Registry
 from testbed.swarm import Swarm
+from tests.e2e.image_stores import BUILD_STORES, hosts_with
 
 QUICK = {"parallelism": 0, "monitor": "1ms"}
 DOCKERFILE = """\
@@ -28,9 +29,9 @@ RUN false
 """
 
 
-@pytest.fixture(scope="module")
-def hosts(testbed: Testbed) -> list[Host]:
-    return testbed.renew(3, ["busybox:local"])
+@pytest.fixture(scope="module", params=BUILD_STORES)
+def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
+    return hosts_with(testbed, request.param, 3, builds=True)
 
 
 @pytest.fixture(scope="module")
@@ -202,3 +203,21 @@ def test_an_ignored_dockerfile_is_not_in_the_image(swarm: Swarm, tmp_path: Path)
     project.write("n1", build=".")
     project.cli("up")
     assert project.read("/list") == {"n1": "/c/lib.link 3 777\n/c/lib/deep/kept 600000 4750"}
+
+
+def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path) -> None:
+    project = Project(swarm, tmp_path / "layered")
+    project.write("n1", build={"dockerfile_inline": "FROM layered-base"})
+    file = yaml.safe_load((project.folder / "compose.yaml").read_text())
+    base = {"dockerfile_inline": "FROM busybox:local\nARG V=1\nRUN echo $$V >/version"}
+    file["services"]["zbase"] = {"image": "layered-base", "build": base, "scale": 0, "network_mode": "none"}
+    (project.folder / "compose.yaml").write_text(yaml.safe_dump(file))
+    project.cli("up")
+    assert "Building" not in project.cli("build --node n1").stderr
+    project.cli("build --node n1 --build-arg V=2 zbase")
+    project.cli("build --node n2 web")
+    project.cli("up")
+    assert project.read("/version") == {"n1": "2"}
+    project.cli("stack rollback")
+    project.cli("up")
+    assert project.read("/version") == {"n1": "1"}

@@ -1,23 +1,20 @@
 """Real engines and a real registry tell which processor an image is for."""
 
-import os
 from pathlib import Path
 
 import pytest
 
 from testbed.cluster import Testbed
-from testbed.images.catalogue import load
 from testbed.registry import USER, Registry
 from tests.e2e.conftest import formed
+from tests.e2e.image_stores import hosts_with
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
 
 
-def test_an_image_for_another_processor_is_refused(testbed: Testbed, tmp_path: Path) -> None:
-    (host,) = testbed.renew(1, ["busybox:local"])
-    if os.environ.get("TESTBED_ENGINE"):
-        host.engine.use_containerd_store()
-        load([host], ["busybox:local"])
+@pytest.mark.parametrize("store", ["classic", "containerd"])
+def test_an_image_for_another_processor_is_refused(testbed: Testbed, tmp_path: Path, store: str) -> None:
+    (host,) = hosts_with(testbed, store, 1, builds=True)
     swarm = formed([host])
 
     def refuses(*command: str) -> None:

@@ -1,10 +1,19 @@
 """Images from node to node. `scripts/soak images` has the faults that take longer, and other engines."""
 
+import pytest
 from swarm_api.defaults import TRANSFER_PORT
 
+from testbed.cluster import Testbed
+from testbed.host import Host
 from testbed.images.random_layers import make_image
 from testbed.swarm import Swarm
+from tests.e2e.image_stores import STORES, hosts_with
 from tests.e2e.spreading import logged, outcome, run_on
+
+
+@pytest.fixture(scope="module", params=STORES)
+def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
+    return hosts_with(testbed, request.param, 5)
 
 
 def test_a_task_gets_the_missing_layers_from_the_only_node_that_has_its_image(swarm: Swarm) -> None:
@@ -31,6 +40,18 @@ def test_a_manager_relays_where_the_port_is_closed_and_its_copy_beats_a_workers(
     assert swarm.cli("exec", "walled", "cat", "/name").stdout == "walled:1 of n2"
     assert "n2" in {line["node"] for line in logged(reader, "transfer interrupted")}
     manager.run(["iptables", "-w", "-D", *rule])
+
+
+def test_an_image_that_has_never_travelled_is_listed_and_run_by_its_id(swarm: Swarm) -> None:
+    *_, holder, reader = swarm.hosts
+    make_image(holder, "numbered:1", 0)
+    image_id = holder.engine.config_digest("numbered:1")
+    assert [image["id"] for image in swarm.ask("image", "ls", "numbered")["images"]] == [image_id]
+    run_on(swarm, holder, "by-digits", image_id.removeprefix("sha256:")[:12])
+    run_on(swarm, reader, "by-id", image_id)
+    for service in ("by-digits", "by-id"):
+        assert outcome(swarm, service) == "running"
+        assert swarm.cli("exec", service, "cat", "/name").stdout == f"numbered:1 of {holder.name}"
 
 
 def test_a_task_says_where_its_image_was_looked_for(swarm: Swarm) -> None:

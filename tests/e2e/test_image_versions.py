@@ -1,32 +1,23 @@
-"""All tasks of a service run one image, and it is the one that the user last provided or went back to.
+"""All tasks of a service run one image, and it is the one that the user last provided or went back to."""
 
-With TESTBED_ENGINE=28, n2 has the containerd store.
-"""
-
-import os
 from pathlib import Path
 
 import pytest
-import yaml
 from swarm_api.images.image_names import pinned_name
 
 from testbed.cluster import Testbed
-from testbed.images.catalogue import load
 from testbed.images.random_layers import make_image
 from testbed.registry import Registry
 from testbed.swarm import Swarm
+from tests.e2e.conftest import formed
+from tests.e2e.image_stores import STORES, hosts_with
 from tests.e2e.spreading import outcome
 from tests.e2e.test_builds import Project
 
 
-@pytest.fixture(scope="module")
-def swarm(testbed: Testbed) -> Swarm:
-    cluster = Swarm(testbed.renew(2, ["busybox:local"]), managers=1)
-    if os.environ.get("TESTBED_ENGINE"):
-        cluster.hosts[1].engine.use_containerd_store()
-        load(cluster.hosts[1:], ["busybox:local"])
-    cluster.form()
-    return cluster
+@pytest.fixture(scope="module", params=STORES)
+def swarm(request: pytest.FixtureRequest, testbed: Testbed) -> Swarm:
+    return formed(hosts_with(testbed, request.param, 2), managers=1)
 
 
 def test_a_tag_that_moves_changes_tasks_only_with_a_deploy(swarm: Swarm, tmp_path: Path) -> None:
@@ -52,7 +43,7 @@ def test_the_registry_stands_in_for_a_managers_lost_copy(swarm: Swarm, tmp_path:
     registry.be_trusted_by(swarm.hosts)
     make_image(manager, name := f"{registry.address}/lost:1", 0)
     manager.run(["docker", "push", name])
-    image_id = manager.engine.request("GET", f"/images/{name}/json")["Id"]
+    image_id = manager.engine.config_digest(name)
     flags = ("--replicas", "0", "--init", "--restart-condition", "none", "--constraint", "node.hostname==n2")
     swarm.cli("node", "update", "--availability", "drain", "n2")  # so that it gets no spare copy
     swarm.cli("service", "create", "--name", "lost", *flags, name, "sleep", "3600")
@@ -64,21 +55,3 @@ def test_the_registry_stands_in_for_a_managers_lost_copy(swarm: Swarm, tmp_path:
     assert pinned_name(name, image_id) in [container["Image"] for container in swarm.hosts[1].engine.containers()]
     leftover = swarm.hosts[1].run(["docker", "rmi", f"{name.removesuffix(':1')}@{image_id}"], check=False)
     assert "No such image" in leftover.stderr
-
-
-def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path) -> None:
-    project = Project(swarm, tmp_path / "layered")
-    project.write("n1", build={"dockerfile_inline": "FROM layered-base"})
-    file = yaml.safe_load((project.folder / "compose.yaml").read_text())
-    base = {"dockerfile_inline": "FROM busybox:local\nARG V=1\nRUN echo $$V >/version"}
-    file["services"]["zbase"] = {"image": "layered-base", "build": base, "scale": 0, "network_mode": "none"}
-    (project.folder / "compose.yaml").write_text(yaml.safe_dump(file))
-    project.cli("up")
-    assert "Building" not in project.cli("build --node n1").stderr
-    project.cli("build --node n1 --build-arg V=2 zbase")
-    project.cli("build --node n2 web")
-    project.cli("up")
-    assert project.read("/version") == {"n1": "2"}
-    project.cli("stack rollback")
-    project.cli("up")
-    assert project.read("/version") == {"n1": "1"}

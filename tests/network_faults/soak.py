@@ -4,6 +4,7 @@
   scripts/soak network --seed 7 --engine 28              another order and other victims, on Docker 28
   scripts/soak network --faults kill,power --seconds 60  only these
   scripts/soak arm64                                     the package for arm64, under emulation
+  scripts/soak containerd                                the end-to-end tests, with that image store on all hosts
   scripts/soak firewalls                                 nodes with ufw and firewalld
   scripts/soak hour                                      examples/shop at a fast pace, and nothing may grow
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
