@@ -6,7 +6,9 @@ from collections.abc import Sequence
 #: What runtimes and launchers print after an error's message.
 _TRAILER = re.compile(
     r"""
-      \s+(at\s|from\s|\.\.\.\s\d+\s|/\S+\.go:\d|thrown\sin\s)  # frames of JavaScript, Java, .NET, Ruby, Go and PHP
+      \s  # a frame of a stack trace, or the rest of a long message
+    | \#\d+\s  # a frame of PHP
+    | (Crash\sdump\sis\sbeing\swritten|Kernel\spid\sterminated|Runtime\sterminating\sduring\sboot)  # Erlang
     | [}\]]$
     | Node\.js\sv\d
     | npm\s(ERR!|error|notice)
@@ -14,7 +16,7 @@ _TRAILER = re.compile(
     | exit\sstatus\s\d+$
     | note:\srun\swith\s`RUST_BACKTRACE
     | \(Background\son\sthis\serror  # SQLAlchemy
-    | (LINE\s\d+|DETAIL|HINT|CONTEXT):\s | \s*\^$ | \s+Is\sthe\sserver\srunning  # PostgreSQL's clients
+    | (LINE\s\d+|DETAIL|HINT|CONTEXT):\s | \^$  # PostgreSQL's clients
     """,
     re.VERBOSE,
 )
@@ -31,4 +33,4 @@ def telling_line(lines: Sequence[str]) -> str:
 
 
 def _names_error(line: str) -> bool:
-    return not line.startswith(" ") and not _TRAILER.match(line) and bool(_ERROR.search(line))
+    return not _TRAILER.match(line) and bool(_ERROR.search(line))
