@@ -16,6 +16,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.control.budget_checks import budget_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.mounts.removed_replicas import removed_replica_warnings
 from swarm_manager.core.orchestrate.disconnects import overlap_warnings
 from swarm_manager.core.state.snapshot import View
 
@@ -24,7 +25,7 @@ _REPLIES = (ChangeServicesResponse, CreateServiceResponse, DeployStackResponse, 
 
 
 def review(view: View, change_set: ChangeSet, reply: Message) -> None:
-    """Add the warnings about new replicas to the reply of a write or a dry run."""
+    """Add the warnings about new and removed replicas to the reply of a write or a dry run."""
     if not isinstance(reply, _REPLIES):
         return
     after = state_after(view, change_set)
@@ -34,6 +35,7 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
             before, service = view.services.get(change.id, Service()).spec, change.object.service
             replicas_before = before.replicated.replicas or before.replicated.stopped_replicas
             warnings += new_replica_warnings(after, service, replicas_before)
+            warnings += removed_replica_warnings(after, service, replicas_before)
             warnings += budget_warnings(before, service.spec)
             warnings += overlap_warnings(before, service.spec)
     reply.warnings.extend(islice(dict.fromkeys(warnings), _MAX_WARNINGS))
