@@ -197,6 +197,7 @@ class PlannedRestore(_message.Message):
     NODE_NAME_FIELD_NUMBER: _builtins.int
     RESTORE_ID_FIELD_NUMBER: _builtins.int
     OVERWRITES_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     series_id: _builtins.str
     """shows how it goes"""
     volume: _builtins.str
@@ -207,6 +208,8 @@ class PlannedRestore(_message.Message):
     """see BackupRestore.id"""
     overwrites: _builtins.bool
     """what that node has now is lost"""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
     def record(self) -> _backup_state_pb2.BackupRecord:
         """says how old they are"""
@@ -220,12 +223,15 @@ class PlannedRestore(_message.Message):
         node_name: _builtins.str = ...,
         restore_id: _builtins.str = ...,
         overwrites: _builtins.bool = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "record", b"record", "shown_name", b"shown_name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "overwrites", b"overwrites", "record", b"record", "restore_id", b"restore_id", "series_id", b"series_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "node_name", b"node_name", "overwrites", b"overwrites", "record", b"record", "restore_id", b"restore_id", "series_id", b"series_id", "shown_name", b"shown_name", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___PlannedRestore: _TypeAlias = PlannedRestore  # noqa: Y015
 

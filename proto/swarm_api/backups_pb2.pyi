@@ -118,10 +118,13 @@ class UnprotectedData(_message.Message):
     NODE_NAME_FIELD_NUMBER: _builtins.int
     VERDICT_FIELD_NUMBER: _builtins.int
     REPAIR_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     node_name: _builtins.str
     """has the copy"""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
     def verdict(self) -> _overview_pb2.Judgement:
         """why there is none; a warning unless that is intended or about to change"""
@@ -137,12 +140,15 @@ class UnprotectedData(_message.Message):
         node_name: _builtins.str = ...,
         verdict: _overview_pb2.Judgement | None = ...,
         repair: _overview_pb2.Repair | None = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["repair", b"repair", "verdict", b"verdict"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "repair", b"repair", "shown_name", b"shown_name", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "repair", b"repair", "verdict", b"verdict", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "node_name", b"node_name", "repair", b"repair", "shown_name", b"shown_name", "verdict", b"verdict", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___UnprotectedData: _TypeAlias = UnprotectedData  # noqa: Y015
 

@@ -164,11 +164,14 @@ class VolumeSize(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     node_id: _builtins.str
     size_bytes: _builtins.int
     error: _builtins.str
     """why the size is unknown"""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     def __init__(
         self,
         *,
@@ -176,12 +179,15 @@ class VolumeSize(_message.Message):
         node_id: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
         error: _builtins.str = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "shown_name", b"shown_name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "node_id", b"node_id", "size_bytes", b"size_bytes", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "error", b"error", "node_id", b"node_id", "shown_name", b"shown_name", "size_bytes", b"size_bytes", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___VolumeSize: _TypeAlias = VolumeSize  # noqa: Y015
 
