@@ -3783,6 +3783,7 @@ class DeployStackRequest(_message.Message):
     NESTED_MOUNTS_FIELD_NUMBER: _builtins.int
     SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
+    PULL_ONCE_FIELD_NUMBER: _builtins.int
     BUILDS_FIELD_NUMBER: _builtins.int
     USED_VARIABLES_FIELD_NUMBER: _builtins.int
     STACK_VERSION_FIELD_NUMBER: _builtins.int
@@ -3846,6 +3847,10 @@ class DeployStackRequest(_message.Message):
         """mounts that the manager adds, unless the volumes have grown apart"""
 
     @_builtins.property
+    def pull_once(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Services whose pull policy `always` holds for this deploy alone. If they get a digest, they are stored with `missing`."""
+
+    @_builtins.property
     def builds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceBuild]:
         """the services whose images the caller can build"""
 
@@ -3875,13 +3880,14 @@ class DeployStackRequest(_message.Message):
         nested_mounts: _abc.Iterable[Global___NestedMount] | None = ...,
         skip_absent_dependencies: _builtins.bool = ...,
         await_images: _builtins.bool = ...,
+        pull_once: _abc.Iterable[_builtins.str] | None = ...,
         builds: _abc.Iterable[Global___ServiceBuild] | None = ...,
         used_variables: _objects_pb2.StackVariables | None = ...,
         stack_version: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

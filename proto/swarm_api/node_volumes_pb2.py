@@ -22,11 +22,13 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from swarm_api import dispatcher_pb2 as swarm__api_dot_dispatcher__pb2
+from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_volumes.proto\x12\x08swarm.v1\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"8\n\x13IdentifyDataRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\":\n\x14IdentifyDataResponse\x12\"\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x13.swarm.v1.FoundData\"9\n\x12\x45raseVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bkeep_folder\x18\x02 \x01(\x08\"&\n\x13\x45raseVolumeResponse\x12\x0f\n\x07held_by\x18\x01 \x01(\t\"Q\n\nVolumeCopy\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\"7\n\x12OfferVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"\xcb\x01\n\x12\x46\x65tchVolumeRequest\x12\"\n\x04\x63opy\x18\x01 \x01(\x0b\x32\x14.swarm.v1.VolumeCopy\x12\x38\n\x06labels\x18\x02 \x03(\x0b\x32(.swarm.v1.FetchVolumeRequest.LabelsEntry\x12(\n\x06source\x18\x03 \x01(\x0b\x32\x18.swarm.v1.TransferSource\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Y\n\rFetchProgress\x12\x17\n\x0freceived_frames\x18\x01 \x01(\x04\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08J\x04\x08\x02\x10\x03\"[\n\x0e\x43opyCheckpoint\x12\x0e\n\x06\x63hunks\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08\"<\n\x1aInspectMountSourcesRequest\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x0f\n\x07volumes\x18\x02 \x03(\t\"\xce\x01\n\x0cMountSources\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x34\n\x07volumes\x18\x03 \x03(\x0b\x32#.swarm.v1.MountSources.VolumesEntry\x12\"\n\x05\x66ound\x18\x04 \x03(\x0b\x32\x13.swarm.v1.FoundData\x1a?\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1e\n\x05value\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Mount:\x02\x38\x01\x32\x84\x05\n\x0bNodeVolumes\x12S\n\x13InspectMountSources\x12$.swarm.v1.InspectMountSourcesRequest\x1a\x16.swarm.v1.MountSources\x12M\n\x0cIdentifyData\x12\x1d.swarm.v1.IdentifyDataRequest\x1a\x1e.swarm.v1.IdentifyDataResponse\x12;\n\rMeasureVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12\x39\n\x0b\x41\x64mitVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12?\n\x11\x46ingerprintVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12G\n\x0bOfferVolume\x12\x1c.swarm.v1.OfferVolumeRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x46\n\x0b\x46\x65tchVolume\x12\x1c.swarm.v1.FetchVolumeRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12;\n\rDiscardVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12J\n\x0b\x45raseVolume\x12\x1c.swarm.v1.EraseVolumeRequest\x1a\x1d.swarm.v1.EraseVolumeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_volumes.proto\x12\x08swarm.v1\x1a\x1aswarm_api/dispatcher.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"8\n\x13IdentifyDataRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\":\n\x14IdentifyDataResponse\x12\"\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x13.swarm.v1.FoundData\"\\\n\x16\x46\x65tchTaskImagesRequest\x12\x1c\n\x04task\x18\x01 \x01(\x0b\x32\x0e.swarm.v1.Task\x12$\n\x06logins\x18\x02 \x03(\x0b\x32\x14.swarm.v1.Assignment\"9\n\x12\x45raseVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bkeep_folder\x18\x02 \x01(\x08\"&\n\x13\x45raseVolumeResponse\x12\x0f\n\x07held_by\x18\x01 \x01(\t\"Q\n\nVolumeCopy\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\"7\n\x12OfferVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"\xcb\x01\n\x12\x46\x65tchVolumeRequest\x12\"\n\x04\x63opy\x18\x01 \x01(\x0b\x32\x14.swarm.v1.VolumeCopy\x12\x38\n\x06labels\x18\x02 \x03(\x0b\x32(.swarm.v1.FetchVolumeRequest.LabelsEntry\x12(\n\x06source\x18\x03 \x01(\x0b\x32\x18.swarm.v1.TransferSource\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Y\n\rFetchProgress\x12\x17\n\x0freceived_frames\x18\x01 \x01(\x04\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08J\x04\x08\x02\x10\x03\"[\n\x0e\x43opyCheckpoint\x12\x0e\n\x06\x63hunks\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08\"<\n\x1aInspectMountSourcesRequest\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x0f\n\x07volumes\x18\x02 \x03(\t\"\xce\x01\n\x0cMountSources\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x34\n\x07volumes\x18\x03 \x03(\x0b\x32#.swarm.v1.MountSources.VolumesEntry\x12\"\n\x05\x66ound\x18\x04 \x03(\x0b\x32\x13.swarm.v1.FoundData\x1a?\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1e\n\x05value\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Mount:\x02\x38\x01\x32\xd4\x05\n\x0bNodeVolumes\x12S\n\x13InspectMountSources\x12$.swarm.v1.InspectMountSourcesRequest\x1a\x16.swarm.v1.MountSources\x12M\n\x0cIdentifyData\x12\x1d.swarm.v1.IdentifyDataRequest\x1a\x1e.swarm.v1.IdentifyDataResponse\x12;\n\rMeasureVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12\x39\n\x0b\x41\x64mitVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12N\n\x0f\x46\x65tchTaskImages\x12 .swarm.v1.FetchTaskImagesRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12?\n\x11\x46ingerprintVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12G\n\x0bOfferVolume\x12\x1c.swarm.v1.OfferVolumeRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x46\n\x0b\x46\x65tchVolume\x12\x1c.swarm.v1.FetchVolumeRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12;\n\rDiscardVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12J\n\x0b\x45raseVolume\x12\x1c.swarm.v1.EraseVolumeRequest\x1a\x1d.swarm.v1.EraseVolumeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,32 +39,34 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_MOUNTSOURCES_VOLUMESENTRY']._loaded_options = None
   _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_options = b'8\001'
-  _globals['_IDENTIFYDATAREQUEST']._serialized_start=92
-  _globals['_IDENTIFYDATAREQUEST']._serialized_end=148
-  _globals['_IDENTIFYDATARESPONSE']._serialized_start=150
-  _globals['_IDENTIFYDATARESPONSE']._serialized_end=208
-  _globals['_ERASEVOLUMEREQUEST']._serialized_start=210
-  _globals['_ERASEVOLUMEREQUEST']._serialized_end=267
-  _globals['_ERASEVOLUMERESPONSE']._serialized_start=269
-  _globals['_ERASEVOLUMERESPONSE']._serialized_end=307
-  _globals['_VOLUMECOPY']._serialized_start=309
-  _globals['_VOLUMECOPY']._serialized_end=390
-  _globals['_OFFERVOLUMEREQUEST']._serialized_start=392
-  _globals['_OFFERVOLUMEREQUEST']._serialized_end=447
-  _globals['_FETCHVOLUMEREQUEST']._serialized_start=450
-  _globals['_FETCHVOLUMEREQUEST']._serialized_end=653
-  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_start=608
-  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_end=653
-  _globals['_FETCHPROGRESS']._serialized_start=655
-  _globals['_FETCHPROGRESS']._serialized_end=744
-  _globals['_COPYCHECKPOINT']._serialized_start=746
-  _globals['_COPYCHECKPOINT']._serialized_end=837
-  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_start=839
-  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_end=899
-  _globals['_MOUNTSOURCES']._serialized_start=902
-  _globals['_MOUNTSOURCES']._serialized_end=1108
-  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_start=1045
-  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_end=1108
-  _globals['_NODEVOLUMES']._serialized_start=1111
-  _globals['_NODEVOLUMES']._serialized_end=1755
+  _globals['_IDENTIFYDATAREQUEST']._serialized_start=145
+  _globals['_IDENTIFYDATAREQUEST']._serialized_end=201
+  _globals['_IDENTIFYDATARESPONSE']._serialized_start=203
+  _globals['_IDENTIFYDATARESPONSE']._serialized_end=261
+  _globals['_FETCHTASKIMAGESREQUEST']._serialized_start=263
+  _globals['_FETCHTASKIMAGESREQUEST']._serialized_end=355
+  _globals['_ERASEVOLUMEREQUEST']._serialized_start=357
+  _globals['_ERASEVOLUMEREQUEST']._serialized_end=414
+  _globals['_ERASEVOLUMERESPONSE']._serialized_start=416
+  _globals['_ERASEVOLUMERESPONSE']._serialized_end=454
+  _globals['_VOLUMECOPY']._serialized_start=456
+  _globals['_VOLUMECOPY']._serialized_end=537
+  _globals['_OFFERVOLUMEREQUEST']._serialized_start=539
+  _globals['_OFFERVOLUMEREQUEST']._serialized_end=594
+  _globals['_FETCHVOLUMEREQUEST']._serialized_start=597
+  _globals['_FETCHVOLUMEREQUEST']._serialized_end=800
+  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_start=755
+  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_end=800
+  _globals['_FETCHPROGRESS']._serialized_start=802
+  _globals['_FETCHPROGRESS']._serialized_end=891
+  _globals['_COPYCHECKPOINT']._serialized_start=893
+  _globals['_COPYCHECKPOINT']._serialized_end=984
+  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_start=986
+  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_end=1046
+  _globals['_MOUNTSOURCES']._serialized_start=1049
+  _globals['_MOUNTSOURCES']._serialized_end=1255
+  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_start=1192
+  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_end=1255
+  _globals['_NODEVOLUMES']._serialized_start=1258
+  _globals['_NODEVOLUMES']._serialized_end=1982
 # @@protoc_insertion_point(module_scope)

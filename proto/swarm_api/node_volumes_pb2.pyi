@@ -7,6 +7,8 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarm_api import dispatcher_pb2 as _dispatcher_pb2
+from swarm_api import objects_pb2 as _objects_pb2
 from swarm_api import transfers_pb2 as _transfers_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -67,6 +69,36 @@ class IdentifyDataResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IdentifyDataResponse: _TypeAlias = IdentifyDataResponse  # noqa: Y015
+
+@_typing.final
+class FetchTaskImagesRequest(_message.Message):
+    """A task that is not assigned to the node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_FIELD_NUMBER: _builtins.int
+    LOGINS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def task(self) -> _objects_pb2.Task:
+        """it mounts only images"""
+
+    @_builtins.property
+    def logins(self) -> _containers.RepeatedCompositeFieldContainer[_dispatcher_pb2.Assignment]:
+        """for its registry"""
+
+    def __init__(
+        self,
+        *,
+        task: _objects_pb2.Task | None = ...,
+        logins: _abc.Iterable[_dispatcher_pb2.Assignment] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["task", b"task"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["logins", b"logins", "task", b"task"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FetchTaskImagesRequest: _TypeAlias = FetchTaskImagesRequest  # noqa: Y015
 
 @_typing.final
 class EraseVolumeRequest(_message.Message):

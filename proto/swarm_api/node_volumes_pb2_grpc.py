@@ -55,6 +55,11 @@ class NodeVolumesStub:
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
                 response_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                 _registered_method=True)
+        self.FetchTaskImages = channel.unary_stream(
+                '/swarm.v1.NodeVolumes/FetchTaskImages',
+                request_serializer=swarm__api_dot_node__volumes__pb2.FetchTaskImagesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.FetchProgress.FromString,
+                _registered_method=True)
         self.FingerprintVolume = channel.unary_unary(
                 '/swarm.v1.NodeVolumes/FingerprintVolume',
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
@@ -108,6 +113,13 @@ class NodeVolumesServicer:
 
     def AdmitVolume(self, request, context):
         """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FetchTaskImages(self, request, context):
+        """Gets the images of a task that a move will bring, and answers each second. FAILED_PRECONDITION: they cannot be had.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -171,6 +183,11 @@ def add_NodeVolumesServicer_to_server(servicer, server):
                     servicer.AdmitVolume,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                     response_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
+            ),
+            'FetchTaskImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.FetchTaskImages,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.FetchTaskImagesRequest.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.FetchProgress.SerializeToString,
             ),
             'FingerprintVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.FingerprintVolume,
@@ -306,6 +323,33 @@ class NodeVolumes:
             '/swarm.v1.NodeVolumes/AdmitVolume',
             swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
             swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FetchTaskImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.NodeVolumes/FetchTaskImages',
+            swarm__api_dot_node__volumes__pb2.FetchTaskImagesRequest.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.FetchProgress.FromString,
             options,
             channel_credentials,
             insecure,

@@ -40,6 +40,8 @@ class NodeVolumesStub:
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
     """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
+    FetchTaskImages: _grpc.UnaryStreamMultiCallable[_node_volumes_pb2.FetchTaskImagesRequest, _node_volumes_pb2.FetchProgress]
+    """Gets the images of a task that a move will bring, and answers each second. FAILED_PRECONDITION: they cannot be had."""
     FingerprintVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
     """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it."""
     OfferVolume: _grpc.UnaryStreamMultiCallable[_node_volumes_pb2.OfferVolumeRequest, _transfers_pb2.TransferSource]
@@ -64,6 +66,8 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
     """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
+    FetchTaskImages: _aio.UnaryStreamMultiCallable[_node_volumes_pb2.FetchTaskImagesRequest, _node_volumes_pb2.FetchProgress]  # type: ignore[assignment]
+    """Gets the images of a task that a move will bring, and answers each second. FAILED_PRECONDITION: they cannot be had."""
     FingerprintVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
     """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it."""
     OfferVolume: _aio.UnaryStreamMultiCallable[_node_volumes_pb2.OfferVolumeRequest, _transfers_pb2.TransferSource]  # type: ignore[assignment]
@@ -109,6 +113,14 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_volumes_pb2.VolumeCopy, _abc.Awaitable[_node_volumes_pb2.VolumeCopy]]:
         """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
+
+    @_abc_1.abstractmethod
+    def FetchTaskImages(
+        self,
+        request: _node_volumes_pb2.FetchTaskImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_node_volumes_pb2.FetchProgress], _abc.AsyncIterator[_node_volumes_pb2.FetchProgress]]:
+        """Gets the images of a task that a move will bring, and answers each second. FAILED_PRECONDITION: they cannot be had."""
 
     @_abc_1.abstractmethod
     def FingerprintVolume(

@@ -205,7 +205,7 @@ class ResolveImageRequest(_message.Message):
     """its name decides which logins are used; it need not exist. Empty: the caller's containers"""
     image: _builtins.str
     pull: _builtins.bool
-    """also bring the image into the cluster"""
+    """also bring the image into the cluster, and to the nodes of the service's tasks and data"""
     needs_platforms: _builtins.bool
     """ask the registry even if the name has the digest"""
     @_builtins.property
@@ -241,6 +241,7 @@ class ResolveImageResponse(_message.Message):
     DIGEST_FIELD_NUMBER: _builtins.int
     PLATFORMS_FIELD_NUMBER: _builtins.int
     NOTE_FOR_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
     @_builtins.property
     def platforms(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Platform]:
@@ -250,16 +251,21 @@ class ResolveImageResponse(_message.Message):
     def note_for(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """without `service`, if the caller may not tag images on nodes: the services for NoteImage"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of a pull: the service's nodes that did not get the image"""
+
     def __init__(
         self,
         *,
         digest: _builtins.str = ...,
         platforms: _abc.Iterable[_types_pb2.Platform] | None = ...,
         note_for: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "note_for", b"note_for", "platforms", b"platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "note_for", b"note_for", "platforms", b"platforms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -54,4 +54,5 @@ def test_files_outlast_their_leader_a_move_and_a_rollback(testbed: Testbed, tmp_
     swarm.cli("stack", "rollback", "sent")
     assert seen() == expected
     swarm.cli("down", "-f", file, "-p", "sent")
-    assert "sent_" not in swarm.cli("config", "ls").stdout
+    left = [config["spec"]["annotations"]["name"] for config in swarm.ask("config", "ls")["configs"]]
+    assert [name for name in left if name.startswith("sent_") and not name.endswith(".image")] == []

@@ -9,7 +9,7 @@ from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildSta
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse, PauseTaskResponse, SignalTaskResponse
 from swarm_api.images.image_names import digest_in, digest_of, pinned_name
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages
-from swarm_api.node_volumes_pb2 import EraseVolumeResponse
+from swarm_api.node_volumes_pb2 import EraseVolumeResponse, FetchProgress
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError
 
@@ -49,6 +49,9 @@ class EnginesWithImages:
 
     async def FetchImage(self, _: object) -> Message:
         return ImageProgress()
+
+    async def FetchTaskImages(self, _: object) -> Message:
+        return FetchProgress(is_complete=True)
 
     async def DeleteVolumeData(self, _: object) -> Message:
         return DeleteVolumeDataResponse()

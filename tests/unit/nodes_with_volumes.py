@@ -7,7 +7,9 @@ import shutil
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 from aiohttp import web
@@ -70,6 +72,10 @@ class Node:
         await self.service._background.cancel()
         await self._engine.close()
         await self._runner.cleanup()
+
+    def executor_with(self, *_: object) -> Any:
+        """Return an executor that has all images."""
+        return SimpleNamespace(with_images=partial(asyncio.sleep, 0), close=lambda: None)
 
     def data(self, name: str) -> Path:
         return self.folder / "volumes" / name / "_data"

@@ -32,6 +32,7 @@ def deploy(
     dry_run: bool = False,
     build: bool | None = None,
     local: bool = False,
+    pull: bool = False,
     replace: Collection[str] = (),
     allow_mount_changes: bool = False,
 ) -> None:
@@ -55,6 +56,7 @@ def deploy(
         prune=prune,
         dry_run=dry_run,
         build=build,
+        pull=pull,
         recreate=replace,
         allow_mount_changes=allow_mount_changes,
         builder=Builder(local, quiet=wait.quiet),

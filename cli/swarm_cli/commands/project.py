@@ -88,7 +88,8 @@ def up(
         raise click.UsageError("--no-deps needs the names of services")
     if local and build is False:
         raise click.UsageError("--local is for builds; leave out --no-build")
-    loaded = with_settings(project.load(services, is_for_convert=True), dict(parse_targets(scales)), pull)
+    policy = None if pull == "always" else pull  # that one is for this deploy alone
+    loaded = with_settings(project.load(services, is_for_convert=True), dict(parse_targets(scales)), policy)
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
     wait = Wait(detach and not must_wait, quiet, timeout_s)
@@ -104,6 +105,7 @@ def up(
         dry_run=dry_run,
         build=build,
         local=local,
+        pull=pull == "always",
         replace=replace,
         allow_mount_changes=allow_mount_changes,
     )

@@ -109,7 +109,7 @@ def pull(
     def pull_one(service: str) -> None:
         image = wanted[service]
         try:
-            digest = current().client.registries.resolve(service, image, pull=True)
+            digest = current().client.registries.resolve(service, image, pull=True, on_warning=warn)
         except PreconditionError as error:
             if not ignore_pull_failures and image not in buildable:
                 raise

@@ -1,11 +1,21 @@
 """What the state remembers about the images of services: their notes, and which images each has been offered."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from swarm_api.images.image_names import pinned_digest
-from swarm_api.images.notes import NOTE_LABEL, note_name, note_spec, noted_digest, noted_pin
+from swarm_api.images.notes import (
+    NOTE_LABEL,
+    down_note_spec,
+    is_down_note,
+    note_name,
+    note_spec,
+    noted_digest,
+    noted_pin,
+)
 from swarm_api.kinds import CONFIG, SERVICE, name_of
 from swarm_api.objects_pb2 import Config, SeenImages, Service
+from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import Platform
 
@@ -13,8 +23,10 @@ from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.image_platforms import record_platforms
 from swarm_manager.control.permitted import require
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, users_of
+from swarm_manager.core.releases import revisions_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import ManagerError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
@@ -37,6 +49,37 @@ def leave_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
         changed = copy_of(service)
         changed.seen_images.noted = ""
         changes.follow(changed)
+
+
+def note_before_down(view: View, changes: ChangeSetBuilder, service: Service, *, with_volumes: bool) -> None:
+    """Leave a service's pin for its next deploy, unless a build or a pull has left what that deploy should take."""
+    container, note = service.spec.task.container, note_of(view, name_of(service))
+    if cluster_version(view.cluster) < Release(0, 5):  # an earlier leader would prefer the note to a later push
+        return
+    digest = pinned_digest(container.image, container.image_pin)
+    if service.spec.task.one_off or not digest:
+        return
+    spec = down_note_spec(service)
+    if note is None:
+        if with_volumes and digest in service.seen_images.ids:
+            return  # the managers have it under its name, and a project that is gone for good should leave nothing
+        with suppress(ManagerError):  # a config of the user's own has the name
+            created = new_data_object(view, spec)
+            changes.create(created)
+            changes.followers.add(created.id)
+    elif _is_outdated(note, service) and not users_of(view, note.id):
+        changes.follow(_with_spec(note, spec))
+    elif not is_down_note(note):
+        _renew_note(view, changes, copy_of(service), service)  # an automatic rollback may have left the noted image
+
+
+def _is_outdated(note: Config, service: Service) -> bool:
+    """Say whether a note is of an image that the service had earlier, and not one that was pulled for its next file."""
+    image = service.spec.task.container.image
+    if noted_digest(note, image):
+        return False
+    versions = (one.version.index for one in revisions_of(service) if one.spec.task.container.image == image)
+    return note.meta.version.index < min(versions)
 
 
 def record_images(
@@ -64,7 +107,13 @@ def record_images(
 def _renew_note(view: View, changes: ChangeSetBuilder, service: Service, before: Service) -> None:
     container, note = service.spec.task.container, note_of(view, name_of(service))
     digest, noted = pinned_digest(container.image, container.image_pin), noted_digest(note, container.image)
-    if note is None or not digest or noted in ("", digest) or users_of(view, note.id):
+    if note is None or users_of(view, note.id):
+        return
+    if is_down_note(note):  # the service remembers all of it again
+        changes.delete(note)
+        changes.followers.add(note.id)
+        return
+    if not digest or noted in ("", digest):
         return
     if container.image_pin != before.spec.task.container.image_pin or noted == service.seen_images.noted:
         changes.follow(_with_spec(note, note_spec(name_of(service), container.image, digest)))

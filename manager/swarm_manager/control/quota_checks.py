@@ -5,7 +5,7 @@ written, so a full cluster can still be operated.
 """
 
 from google.protobuf.message import Message
-from swarm_api.control_pb2 import CreateVolumeResponse, DeployStackResponse, UpdateServiceResponse
+from swarm_api.control_pb2 import CreateVolumeResponse, DeployStackResponse, RemoveStackResponse, UpdateServiceResponse
 from swarm_api.kinds import CONFIG, KINDS, NETWORK, SECRET, SERVICE, STACK, VOLUME, Stored, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Service
@@ -37,7 +37,7 @@ _WORDS = {
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record how much of the remaining room the write takes, or raise RefusedError. A rollback gets a warning."""
     old, new = _judged_objects(view, changes, reply)
-    if not new:
+    if not new or isinstance(reply, RemoveStackResponse):  # its notes are smaller than the services that go
         return
     services = [obj for obj in new if isinstance(obj, Service)]
     for service in services:

@@ -15,6 +15,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
+from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
 from swarm_manager.control.pruning import refuse_needed_volume
 from swarm_manager.control.references import users_of, visible_members
@@ -118,6 +119,9 @@ def _remove_members(
         if isinstance(removed, Service) and request.HasField("stop_grace_period"):
             removed = with_grace(removed, request.stop_grace_period)
         changes.update(removed)
+    if request.as_project:
+        for service in services:
+            note_before_down(view, changes, service, with_volumes=request.remove_volumes)
     for obj in data_objects:
         changes.delete(obj)
     return list(map(_removed, (*services, *networks, *data_objects)))

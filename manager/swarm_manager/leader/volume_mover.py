@@ -15,14 +15,28 @@ import grpc
 from google.protobuf.message import Message
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import VOLUME, name_of
-from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
-from swarm_api.objects_pb2 import Volume, VolumeMove
+from swarm_api.node_volumes_pb2 import (
+    FetchProgress,
+    FetchTaskImagesRequest,
+    FetchVolumeRequest,
+    OfferVolumeRequest,
+    VolumeCopy,
+)
+from swarm_api.objects_pb2 import Task, Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_manager.core.data.copies import BLOCKED, copy_on
+from swarm_manager.core.dispatch.assignments import needs_of
 from swarm_manager.core.orchestrate.budget import blocked, charged
-from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
+from swarm_manager.core.orchestrate.volume_moves import (
+    arriving_tasks,
+    fail,
+    finish,
+    obstacles,
+    volumes_of_move,
+    writers,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
@@ -153,7 +167,27 @@ class VolumeMover:
             news[volume.id] = VolumeMove(
                 phase=VolumeMove.PHASE_STOPPING, source_copy_id=found.id[: len(move.id)], size_bytes=found.size_bytes
             )
+        view = self._store.snapshot
+        if move.source_node_id in view.nodes:
+            for task in arriving_tasks(view, volumes):
+                await self._bring_images(move, task)
         await commit(self._store, self._term, partial(self._stop_writers, move.id, news))
+
+    async def _bring_images(self, move: VolumeMove, task: Task) -> None:
+        """Return when the target has the task's images."""
+        view, service = self._store.snapshot, task.service_annotations.name
+        request = FetchTaskImagesRequest(task=task, logins=needs_of(view, task))
+        waiting = f"{view.name_of_node(move.target_node_id)} gets the image of {service}"
+        try:
+            async with aclosing(self._answers(move.target_node_id, "FetchTaskImages", request, FetchProgress)) as parts:
+                while not (await anext(parts)).is_complete:
+                    await self._change(move, partial(_hold_up, why=waiting))
+        except UnavailableError as error:
+            is_earlier_release = getattr(error.__cause__, "code", None) is grpc.StatusCode.UNIMPLEMENTED
+            if not is_earlier_release:  # such a node gets the image when the task arrives
+                raise
+        except RefusedError as error:
+            raise RefusedError(f"Service {service} would lack its image, so it keeps running. {error}") from error
 
     def _stop_writers(
         self, move_id: str, news: Mapping[str, VolumeMove], view: View, changes: ChangeSetBuilder

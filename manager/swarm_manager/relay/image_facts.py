@@ -8,13 +8,14 @@ from typing import Any, TypeVar, cast
 import grpc
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.choice import Copies, Resolved, Wish
-from swarm_api.images.image_names import is_digest, listed_name, parse_image, pinned_name
-from swarm_api.images.notes import noted_digest
+from swarm_api.images.image_names import digest_in, is_digest, listed_name, parse_image, pinned_name
+from swarm_api.images.notes import is_down_note, noted_digest, service_in
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
+from swarm_api.states import has_engine
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform
 
 from swarm_manager.control.image_notes import note_of
@@ -71,6 +72,10 @@ class ImageFacts:
         service = self._store.snapshot.named(SERVICE, name)
         return None if service is None or service.pending_delete else service
 
+    def taken_down(self, name: str) -> Service | None:
+        """What `down` has noted of the service with this name."""
+        return service_in(note_of(self._store.snapshot, name))
+
     def has_started(self, service: Service) -> bool:
         """Whether one of its tasks runs or has completed."""
         tasks = self._store.snapshot.tasks_of_service(service.id).values()
@@ -82,7 +87,8 @@ class ImageFacts:
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service."""
-        return noted_digest(note_of(self._store.snapshot, service), image)
+        note = note_of(self._store.snapshot, service)
+        return "" if is_down_note(note) else noted_digest(note, image)
 
     def copies(self, image: str) -> Copies | None:
         """What nodes have under a name."""
@@ -97,6 +103,22 @@ class ImageFacts:
     def is_on_nodes(self, image: str) -> bool:
         """Whether a node has this name now."""
         return self._answer(("anywhere", image), lambda: self._ask_all(image), self.is_reported(image))
+
+    def is_from_registry(self, image: str) -> bool:
+        """Whether the nodes have this name because the cluster pulled it. A node reports its pulls at once."""
+        name = listed_name(image)
+        if not self.is_reported(name):
+            return False
+        is_on_manager = not digest_in(name) and bool((self.copies(name) or Copies()).trusted)
+        return self._answer(("origin", name), lambda: self._ask_origin(name, is_on_manager=is_on_manager), False)
+
+    def is_lost(self, service: str, image: str, digest: str) -> bool:
+        """Whether no node has the image with this digest, not even one that is away, and its registry refuses it."""
+        view, name = self._store.snapshot, listed_name(pinned_name(image, digest))
+        away = (node for node in view.nodes.values() if not has_engine(node))
+        if any(name in view.facts[node.id].images for node in away) or self.is_on_nodes(name):
+            return False
+        return self._describe(service, image, digest).problem in self._refusals
 
     def resolve(self, service: str, image: str) -> Resolved:
         """What the registry names now. Services with the same logins share the answer."""
@@ -122,16 +144,19 @@ class ImageFacts:
         if digest not in self._platforms:
             self._answer(("platforms", name), lambda: self._ask_platforms(listed_name(name)), None)
         if digest not in self._platforms and not is_id and container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
-            request = ResolveImageRequest(
-                image=f"{parse_image(container.image).repository}@{digest}",
-                sources=sources_of(self._store.snapshot, wish.spec.annotations.name, container.image, self.new_login),
-                needs_platforms=True,
-            )
-            self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())
+            self._describe(wish.spec.annotations.name, container.image, digest)
 
     def platforms(self, digest: str) -> list[Platform]:
         """What the image with this digest is made for; empty if no answer has said so."""
         return self._platforms.get(digest, [])
+
+    def _describe(self, service: str, image: str, digest: str) -> Resolved:
+        request = ResolveImageRequest(
+            image=f"{parse_image(image).repository}@{digest}",
+            sources=sources_of(self._store.snapshot, service, image, self.new_login),
+            needs_platforms=True,
+        )
+        return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())
 
     def _answer(self, key: Hashable, ask: Callable[[], Coroutine[Any, Any, T]], silent: T) -> T:
         question = self._questions.get(key)
@@ -163,15 +188,27 @@ class ImageFacts:
         return Resolved(found.digest)
 
     async def _ask_all(self, image: str) -> bool:
-        def patience(claims: sources.Claims, awaited: Collection[str]) -> float | None:
-            return self._straggler_s(awaited) if any(claims.values()) else None
-
         with suppress(TimeoutError):
             async with asyncio.timeout(_NODE_TIMEOUT_S):
                 view = self._store.snapshot
-                claims = await sources.search(view, self._nodes, image, self._claimed_platforms, patience)
+                claims = await sources.search(view, self._nodes, image, self._claimed_platforms, self._patience)
                 return any(claims.values())
         return self.is_reported(image)
+
+    async def _ask_origin(self, name: str, *, is_on_manager: bool) -> bool:
+        """No worker is asked about a name that a manager has: it could have the registry replace a pushed image."""
+        view, pullers = self._store.snapshot, set[str]()
+        reporters = [node.id for node in working_nodes(view) if name in view.facts[node.id].images]
+        asked = [node_id for node_id in _managers(view) if is_on_manager or node_id in reporters]
+        asked = asked or sources.some_of(reporters)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_NODE_TIMEOUT_S):
+                claims = await sources.survey(self._nodes, asked, name, patience=self._patience, pullers=pullers)
+                ids = set(filter(None, claims.values()))
+                if digest_in(name):  # a build or a push is pinned by its id, and a registry's image by its manifest
+                    return bool(ids) and digest_in(name) not in ids
+                return bool(ids) and ids.issubset(claims[node_id] for node_id in pullers)
+        return False
 
     async def _ask_platforms(self, pinned: str) -> None:
         """A digest is the same image on every node, so the other managers are asked only if this one lacks it."""
@@ -203,6 +240,9 @@ class ImageFacts:
                 claims = await sources.survey(self._nodes, managers, name, self._platforms, patience)
                 return _copies(view, name, claims) if is_enough(claims) else None
         return None
+
+    def _patience(self, claims: sources.Claims, awaited: Collection[str]) -> float | None:
+        return self._straggler_s(awaited) if any(claims.values()) else None
 
     def _straggler_s(self, node_ids: Collection[str]) -> float:
         """How long to wait for these nodes when the choice can do without them."""

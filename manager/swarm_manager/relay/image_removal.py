@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import all_names, engine_name, listed_name
+from swarm_api.images.notes import is_down_note, noted_name
 from swarm_api.images.removal import Removal, plan_removals
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageRemoval, NodeImages, RemoveImageRequest, RemoveImagesRequest
 from swarm_api.objects_pb2 import Config
@@ -39,9 +40,12 @@ async def remove_images(
                     removal.result.nodes.append(await _remove(store.snapshot, nodes, node, names, force=request.force))
 
     await asyncio.gather(*map(clear, listed))
-    if notes := [note for removal in removals if _is_done(removal) for note in removal.notes]:
+    done = list(filter(_is_done, removals))
+    notes = {note.id: note for removal in done for note in removal.notes}
+    notes |= {note.id: note for note in _notes_of_down(store.snapshot, request, done)}
+    if notes:
         with suppress(DeniedError):  # a note without its image only makes the next deploy build or pull
-            await _remove_notes(store, request, notes)
+            await _remove_notes(store, request, list(notes.values()))
     for removal in removals:
         removal.result.nodes.sort(key=lambda node: node.name)
     return [removal.result for removal in removals]
@@ -85,6 +89,13 @@ async def _remove(
 
 def _is_done(removal: Removal) -> bool:
     return not any(node.problem for node in removal.result.nodes)
+
+
+def _notes_of_down(view: View, request: RemoveImagesRequest, done: Sequence[Removal]) -> list[Config]:
+    """Return the notes of `down` whose images were removed by name. That asks for a new image, and a prune does not."""
+    named = (removal for removal in done if removal.result.image in request.names)
+    gone = {name for removal in named for names in removal.names.values() for name in names}
+    return [note for note in view.configs.values() if is_down_note(note) and noted_name(note) in gone]
 
 
 async def _remove_notes(store: Store, request: RemoveImagesRequest, notes: Sequence[Config]) -> None:

@@ -85,8 +85,12 @@ async def survey(
     name: str,
     platforms: Platforms | None = None,
     patience: Patience | None = None,
+    pullers: set[str] | None = None,
 ) -> Claims:
-    """Ask nodes which image they have under a name or an id. What they say of its platform is added to `platforms`."""
+    """Ask nodes which image they have under a name or an id.
+
+    What they say of its platform is added to `platforms`, and those that pulled it for a task are added to `pullers`.
+    """
     claims: dict[str, str] = {}
     turns = asyncio.Semaphore(ASKED_AT_ONCE)
     asked = list(node_ids)
@@ -97,6 +101,8 @@ async def survey(
             async with turns, asyncio.timeout(ANSWER_TIMEOUT_S):
                 found = ImageOnNode.FromString(await answer_of(nodes, node_id, "LookUpImage", ImageOnNode(name=name)))
             claims[node_id] = found.id if is_digest(found.id) else ""
+            if pullers is not None and found.is_pulled:
+                pullers.add(node_id)
             if platforms is not None and claims[node_id]:
                 platforms[found.id] = known_platforms([*platforms.get(found.id, ()), found.platform])
         awaited.discard(node_id)

@@ -18,6 +18,7 @@ from swarm_api.images.image_names import (
     pinned_name,
 )
 from swarm_api.images.listing import ID_PREFIX, short_name, shown_names
+from swarm_api.images.notes import noted_name
 from swarm_api.images_pb2 import (
     DownloadImageRequest,
     FindImageRequest,
@@ -54,6 +55,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
 from swarm_manager.core.access.pulled_images import pulled_digest
 from swarm_manager.core.backups.loaders import loading_specs
+from swarm_manager.core.orchestrate.volume_moves import arriving_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
@@ -336,8 +338,11 @@ class ImageRpcs:
                     await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def ListKeptImages(self, request: ImageNames) -> ImageNames:
-        """Those that a node must not remove."""
-        return ImageNames(names=sorted(_kept(await self._store.catch_up()).intersection(request.names)))
+        """Those that a node must not remove, and those that it removes only for lack of room."""
+        view = await self._store.catch_up()
+        noted = set(filter(None, map(noted_name, view.configs.values())))
+        awaited = {*noted, *map(digest_in, noted)}.intersection(request.names)
+        return ImageNames(names=sorted(_kept(view).intersection(request.names)), awaited=sorted(awaited))
 
     async def _survey_all(self, name: str, reader: str, others: list[str]) -> sources.Claims:
         """What the others have. Readers share a survey: when all nodes lack an image, each would ask all the rest."""
@@ -400,7 +405,7 @@ def _needs(view: View, node_id: str, name: str) -> bool:
     if view.node_is_gone(node_id):
         return False
     assigned = (task.spec for task in view.tasks_on_node(node_id).values() if is_assigned(task) and is_live(task))
-    specs = chain(assigned, loading_specs(view, node_id))
+    specs = chain(assigned, loading_specs(view, node_id), arriving_specs(view, node_id))
     return any(name in map(listed_name, needed_images(spec.container)) for spec in specs)
 
 

@@ -1,7 +1,12 @@
 """The Registries service: adds the logins that the caller may use, and has a node's engine ask the registry."""
 
+import asyncio
+from contextlib import suppress
+
 from google.protobuf.message import Message
-from swarm_api.images.image_names import is_registry, parse_image
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.images.image_names import is_digest, is_registry, listed_name, parse_image, pinned_name
+from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.kinds import NODE
 from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import Node
@@ -14,13 +19,17 @@ from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.pulled_images import noting_services, pulling_service
 from swarm_manager.core.access.registries import is_insecure, login_of, source_of, sources_of
+from swarm_manager.core.cluster.image_users import nodes_of_service
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.relay import image_sources
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
+
+_BRING_TIMEOUT_S = 600.0  # for each node; its task resumes the transfer
 
 
 class RegistryRpcs:
@@ -43,6 +52,7 @@ class RegistryRpcs:
         """The digest that an image has in its registry."""
         view = await self._store.catch_up()
         added = ResolveImageResponse()
+        users = nodes_of_service(view, request.service) if request.pull and request.service else []
         if not request.service:
             request.service = pulling_service(view, grants(view), request.image)
             added.note_for.extend(noting_services(grants(view), request.image))
@@ -56,7 +66,36 @@ class RegistryRpcs:
         else:
             answer = await answer_of(self._nodes, self._trusted_node(view).id, method(), request)
         added.MergeFromString(answer)
+        if users and is_digest(added.digest):
+            added.warnings.extend(await self._bring(view, users, request, added.digest))
         return added.SerializeToString()
+
+    async def _bring(self, view: View, users: list[Node], pulled: ResolveImageRequest, digest: str) -> list[str]:
+        """Pass a pulled image on from the manager to these nodes. Return a warning for each that lacks it."""
+        holder, name = self._trusted_node(view), listed_name(pinned_name(pulled.image, digest))
+        image_id = (await image_sources.survey(self._nodes, [holder.id], name)).get(holder.id)
+        by_digest = ResolveImageRequest(image=name, pull=True, sources=sources_of(view, pulled.service, pulled.image))
+        turns = asyncio.Semaphore(image_sources.READERS_OF_HOLDER)
+
+        async def fetch(node: Node) -> None:
+            if image_id and node.description.platform == holder.description.platform:
+                with suppress(*image_sources.NODE_ERRORS):  # some layers come only from a registry
+                    wanted = ImageOnNode(node_id=node.id, name=name, id=image_id)
+                    await image_sources.bring(view, self._nodes, [holder.id], wanted)
+                    return
+            await answer_of(self._nodes, node.id, "ResolveImage", by_digest)
+
+        async def warnings_of(node: Node) -> list[str]:
+            try:
+                async with turns, asyncio.timeout(_BRING_TIMEOUT_S):
+                    await fetch(node)
+            except image_sources.NODE_ERRORS as error:
+                why = str(error)[:MAX_PROBLEM_LENGTH] or image_sources.NO_ANSWER
+                return [f"Node {view.name_of_node(node.id)} gets {pulled.image} only when a task needs it. {why}"]
+            return []
+
+        outcomes = await asyncio.gather(*(warnings_of(node) for node in users if node.id != holder.id))
+        return [warning for warnings in outcomes for warning in warnings]
 
     async def PublishImage(self, request: PublishImageRequest) -> bytes:
         """Send an image from a node to its registry."""

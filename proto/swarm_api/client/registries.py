@@ -1,5 +1,6 @@
 """The client's requests about registries."""
 
+from collections.abc import Callable
 from typing import Any
 
 import grpc
@@ -40,9 +41,17 @@ class Registries:
         self.check_login(host, username, password)
         _store_login(self._connection, login_secret(namespace, host, username, password))
 
-    def resolve(self, service: str, image: str, *, pull: bool = False) -> str:
-        """The image's digest now, asked with the logins of the service's namespace; with `pull`, a node fetches it."""
-        return str(self._call("ResolveImage", ResolveImageRequest(service=service, image=image, pull=pull)).digest)
+    def resolve(
+        self, service: str, image: str, *, pull: bool = False, on_warning: Callable[[str], object] = lambda _: None
+    ) -> str:
+        """The image's digest now, asked with the logins of the service's namespace.
+
+        With `pull`, a manager and the service's nodes fetch it; `on_warning` is told of those that did not.
+        """
+        resolved = self._call("ResolveImage", ResolveImageRequest(service=service, image=image, pull=pull))
+        for warning in resolved.warnings:
+            on_warning(warning)
+        return str(resolved.digest)
 
     def publish(self, service: str, image: str, digest: str, node_id: str) -> None:
         """Send an image from a node to its registry."""

@@ -9,6 +9,11 @@ Theory of operation
     remembers these offers outside its spec (`Service.seen_images`), so after any rollback the image that was rolled
     back is not new.
 
+    `down` leaves the pin and the offers in a note, so the next deploy chooses as if the service had run on.
+
+    A copy that a node pulled for a task is no offer: it only shows what the registry once had.  A caller who wants what
+    the name stands for now gets the registry's word over such a copy, and over one that the service has left behind.
+
     A name that only workers have is not pinned: a worker must not choose what other nodes run.
 
     The functions are pure.  Managers apply them; a client does so only until an upgrade is finalized.
@@ -47,6 +52,9 @@ class Facts(Protocol):
     def service(self, name: str) -> Service | None:
         """The service with this name, unless it is being removed."""
 
+    def taken_down(self, name: str, /) -> Service | None:
+        """What `down` has noted of the service with this name: its image, pin and offers."""
+
     def has_started(self, service: Service, /) -> bool:
         """Whether one of its tasks runs or has completed."""
 
@@ -61,6 +69,12 @@ class Facts(Protocol):
 
     def is_on_nodes(self, image: str) -> bool:
         """Whether a node has this name now."""
+
+    def is_from_registry(self, image: str, /) -> bool:
+        """Whether the nodes have this name, plain or pinned, because the cluster pulled it."""
+
+    def is_lost(self, service: str, image: str, digest: str, /) -> bool:
+        """Whether no node has the image with this digest, and its registry refuses it."""
 
     def resolve(self, service: str, image: str) -> Resolved:
         """What the registry names now, asked with the service's logins."""
@@ -77,6 +91,7 @@ class Wish:
     is_deploy: bool = False
     is_dry_run: bool = False
     is_refresh: bool = False  # the caller wants what the name stands for now
+    is_pulled_once: bool = False  # its pull policy `always` is for this request alone
 
 
 @dataclass(slots=True)
@@ -96,7 +111,13 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
         for spec in request.services:
             name = spec.annotations.name
             yield Wish(
-                spec, facts.service(name), builds.get(name), _pin(spec), is_deploy=True, is_dry_run=request.dry_run
+                spec,
+                facts.service(name),
+                builds.get(name),
+                _pin(spec),
+                is_deploy=True,
+                is_dry_run=request.dry_run,
+                is_pulled_once=name in request.pull_once,
             )
     elif isinstance(request, CreateServiceRequest):
         if not request.spec.task.one_off:  # it runs the image of its service
@@ -132,6 +153,9 @@ def pin_all(all_wishes: Sequence[Wish], choices: Sequence[Choice]) -> None:
         container = wish.spec.task.container
         if wish.build is None and not wish.given and (builder := builders.get(listed_name(container.image))):
             container.image_pin = make_pin(container.image, _pin(builder.spec))
+        is_always = container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS
+        if wish.is_pulled_once and is_always and (container.image_pin or digest_in(container.image)):
+            container.pull_policy = ContainerSpec.PULL_POLICY_MISSING  # else the next deploy would replace the tasks
 
 
 def _pin(spec: ServiceSpec) -> str:
@@ -145,7 +169,8 @@ class _Chooser:
         self._wish, self._facts = wish, facts
         self._name, container = wish.spec.annotations.name, wish.spec.task.container
         self._image, self._policy = container.image, container.pull_policy
-        self._before = wish.before or Service()
+        self._down = facts.taken_down(self._name) if wish.is_deploy and wish.before is None else None
+        self._before = wish.before or self._down or Service()
         self._is_first = self._before.spec.task.container.image != self._image
         self._had = "" if self._is_first else _pin(self._before.spec)
         self._choice = Choice(self._had, SeenImages(name=self._image))
@@ -165,10 +190,53 @@ class _Chooser:
             choice.is_missing = not self._find_built(wish.build, is_local=is_local)
         elif self._policy == ContainerSpec.PULL_POLICY_ALWAYS:
             choice.seen.knows_ids = False
-            self._ask_registry()
-        elif not self._take_copy(is_noted=is_noted):
-            self._choose_without_copy()
+            if self._ask_registry() and wish.is_pulled_once:
+                self._take_copy(is_noted=True)  # so that a later push is new, and the present copy is not
+        elif wish.is_refresh and self._are_copies_old():
+            self._prefer_registry()
+        else:
+            self._choose_in_cluster(is_noted=is_noted)
+            if self._down is not None and self._had and choice.digest == self._had:
+                self._replace_lost()
         return choice
+
+    def _choose_in_cluster(self, *, is_noted: bool) -> None:
+        if not self._take_copy(is_noted=is_noted):
+            self._choose_without_copy()
+
+    def _are_copies_old(self) -> bool:
+        """Whether the nodes' copies of the name are the registry's, or were there when the service took its image."""
+        if self._policy == ContainerSpec.PULL_POLICY_NEVER or digest_in(self._image):
+            return False
+        copies = self._facts.copies(self._image) or Copies()
+        if self._facts.is_from_registry(self._image):
+            return True
+        are_seen = (copies.trusted or copies.claimed).issubset(self._choice.seen.ids)
+        return bool(self._had) and are_seen and self._facts.is_from_registry(pinned_name(self._image, self._had))
+
+    def _prefer_registry(self) -> None:
+        """Take the registry's digest. Without an answer, an old copy serves only a service that has no pin."""
+        problem = self._facts.resolve(self._name, self._image).problem
+        if problem and not self._had:
+            self._choose_in_cluster(is_noted=False)
+            self._choice.warning = f"The service {self._name} gets the nodes' copy of its image. {problem}"
+        else:
+            self._ask_registry()
+            self._take_copy(is_noted=True)
+
+    def _replace_lost(self) -> None:
+        """Take the registry's image if the one from before `down` cannot be had any more."""
+        if self._policy == ContainerSpec.PULL_POLICY_NEVER or self._had in self._choice.seen.ids:
+            return
+        if not self._facts.is_lost(self._name, self._image, self._had):
+            return
+        latest = self._facts.resolve(self._name, self._image).digest
+        if latest not in ("", self._had):
+            self._choice.digest = latest
+            self._choice.warning = (
+                f"The service {self._name} gets the latest {self._image}, because neither a node nor the registry "
+                "has the image that it ran before."
+            )
 
     def _take_note(self) -> bool:
         """Take a build or pull that is new to the service. Return whether there is one."""
@@ -222,7 +290,7 @@ class _Chooser:
         if self._is_first or self._wish.is_refresh:
             return True
         if self._had:
-            return seen.knows_ids
+            return seen.knows_ids and not self._facts.is_from_registry(self._image)
         return (seen.knows_ids and bool(seen.ids)) or not self._facts.has_started(self._before)
 
     def _choose_without_copy(self) -> None:

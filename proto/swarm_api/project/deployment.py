@@ -9,6 +9,7 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
+from swarm_api.compose.selection import pulled, with_settings
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.naming import name_in_stack
@@ -27,6 +28,7 @@ def deploy(
     prune: bool = False,
     dry_run: bool = False,
     build: bool | None = None,
+    pull: bool = False,
     recreate: Collection[str] = (),
     allow_mount_changes: bool = False,
     builder: Builder | None = None,
@@ -37,11 +39,14 @@ def deploy(
     `prune` removes the services that the files no longer have, and `dry_run` only returns the changes.  `build` says
     whether images are built; None builds those that are found nowhere.  The services in `recreate` get new tasks even
     if nothing changes.  `allow_mount_changes` goes on although a service would lose sight of its data.  The managers'
-    warnings are in the response; all others go to `progress`.
+    warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
 
     Raises ComposeError, ImageError and the client's errors.
     """
     stack = stack or project.name
+    policies = {short: project.services[short].get("pull_policy") for short in pulled(project)} if pull else {}
+    if pull:
+        project = with_settings(project, {}, "always")
     conversion = convert(project, stack, prune=prune, dry_run=dry_run)
     if part_names(conversion.request.services) and not client.connection.has_version(Release(0, 3)):
         conversion = convert(project, stack, prune=prune, dry_run=dry_run, may_archive=False)
@@ -51,6 +56,8 @@ def deploy(
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
     request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes
+    once = (short for short, policy in policies.items() if policy not in ("always", "never"))
+    request.pull_once.extend(name_in_stack(stack, short) for short in once)
     for short in [recreate] if isinstance(recreate, str) else recreate:
         if short not in project.services:
             raise ComposeError(f"The project has no service '{short}' to recreate; use its name in the compose file.")

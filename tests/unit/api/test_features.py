@@ -25,6 +25,8 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "DeployStackRequest.pull_once",  # it stores the pull policy, as it always did
+    "ImageOnNode.is_pulled",  # only nodes set it
     "Standalone.default_network",  # only the manager sets it
     "BackupPolicy.never_tested",  # the previous release has no default tests
     "UpdateConfig.only_pauses",  # it never does more than pause

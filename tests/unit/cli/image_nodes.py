@@ -16,11 +16,17 @@ from swarm_manager.errors import RefusedError
 BASE = digest_of(b"base")
 
 
+def id_behind(digest: str) -> str:
+    """Return the id of the image whose manifest has this digest."""
+    return digest_of(digest.encode())
+
+
 class Nodes:
     """`NodeCalls` of nodes that each have their own images, and no build cache."""
 
     def __init__(self) -> None:
         self.images: defaultdict[str, dict[str, str]] = defaultdict(lambda: {"debian:latest": BASE})  # ids by name
+        self.pulled: set[str] = set()  # ids of the images whose tags nodes pulled for tasks
         self.registry: dict[str, str] = {}
         self.builds: list[tuple[str, list[str]]] = []  # the image, and the ids of its bases
         self.held: tuple[str, str] | None = None  # the node and the RPC that wait for `released`
@@ -41,13 +47,17 @@ class Nodes:
         match method:
             case "LookUpImage":
                 name = ImageOnNode.FromString(request).name
-                return ImageOnNode(id=digest_in(name) if digest_in(name) in images.values() else images.get(name))
+                found = digest_in(name) if digest_in(name) in images.values() else images.get(name)
+                return ImageOnNode(id=found, is_pulled=found in self.pulled)
             case "ListImages":
                 names = {key: [name for name in images if images[name] == key] for key in images.values()}
                 return NodeImages(images=[Image(id=key, engine_id=key, names=names[key]) for key in names])
             case "ResolveImage":
-                if (name := ResolveImageRequest.FromString(request).image) not in self.registry:
+                asked = ResolveImageRequest.FromString(request)
+                if (name := asked.image) not in self.registry:
                     raise RefusedError(f"No registry has {name}.")
+                if asked.pull:
+                    images[pinned_name(name, self.registry[name])] = id_behind(self.registry[name])
                 return ResolveImageResponse(digest=self.registry[name])
             case "BuildImage":
                 start = BuildImageRequest.FromString(request).start

@@ -206,14 +206,15 @@ def test_a_rollback_restores_the_image(cluster: ServedCluster, swarm: Run, rollb
     assert pin(cluster) != good
 
 
-def test_so_does_an_automatic_one(cluster: ServedCluster, swarm: Run) -> None:
+@pytest.mark.parametrize("then", [("up",), ("down", "up")])
+def test_so_does_an_automatic_one(cluster: ServedCluster, swarm: Run, then: tuple[str]) -> None:
     write("web: {build: src}")
     ok(swarm, "up")
     good = pin(cluster)
     ok(swarm, "build --no-cache", "up")
     (service := cluster.service("shop_web")).spec.CopyFrom(service.previous_spec)  # as the planner does it
     cluster.put(service)
-    ok(swarm, "up")
+    ok(swarm, *then)
     assert pin(cluster) == good
 
 

@@ -11,7 +11,13 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 from swarm_api.kinds import VOLUME
-from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
+from swarm_api.node_volumes_pb2 import (
+    FetchProgress,
+    FetchTaskImagesRequest,
+    FetchVolumeRequest,
+    OfferVolumeRequest,
+    VolumeCopy,
+)
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
@@ -28,7 +34,7 @@ pytestmark = pytest.mark.long
 
 NAMES = ("db_data", "db_log")
 MOUNTS = [f"--mount=source={name},target=/{name}" for name in NAMES]
-STEPS = 32  # before and after each of a move's calls
+STEPS = 34  # before and after each of a move's calls
 
 
 class Nodes:
@@ -41,6 +47,8 @@ class Nodes:
         self.at_step: dict[int, Callable[[], object]] = {}
         self.interruptions: dict[int, Callable[[], object]] = {}  # by people, while the leader's call waits
         self.fetch_fails: grpc.StatusCode | None = None
+        self.image_fails: grpc.StatusCode | None = None
+        self.images: list[tuple[str, str, list[str]]] = []  # who fetched which, and where tasks ran meanwhile
         self.progress: Iterator[FetchProgress] = iter(())  # what the target reports before it has the copy
         self.steps = itertools.count()
         self.leader: asyncio.Task[None] | None = None
@@ -64,6 +72,13 @@ class Nodes:
         await asyncio.sleep(0)
 
     def _answer(self, node_id: str, method: str, raw: bytes) -> Message:
+        if method == "FetchTaskImages":
+            self.images.append(
+                (node_id, FetchTaskImagesRequest.FromString(raw).task.spec.container.image, self.writers())
+            )
+            if self.image_fails:
+                raise StatusError(self.image_fails, "The registry cannot be reached.")
+            return FetchProgress(is_complete=True)
         if method == "OfferVolume":
             return TransferSource(ticket=OfferVolumeRequest.FromString(raw).reader_id)
         if method == "FetchVolume":
@@ -138,6 +153,25 @@ def nodes(cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch) -
 
 def move(swarm: Run, node: str) -> str:
     return swarm("volume", "move", "-d", *NAMES, node).err
+
+
+@pytest.mark.parametrize("of_earlier_release", [None, grpc.StatusCode.UNIMPLEMENTED])
+def test_the_target_gets_the_image_before_the_task_stops(
+    swarm: Run, nodes: Nodes, of_earlier_release: grpc.StatusCode | None
+) -> None:
+    nodes.image_fails = of_earlier_release
+    move(swarm, "n3")
+    nodes.ends_on("n3")
+    assert nodes.images == [("n3", "postgres", ["n2"])]
+
+
+def test_a_move_without_its_image_stops_no_task(cluster: ServedCluster, swarm: Run, nodes: Nodes) -> None:
+    running = [task.id for task in cluster.running("db")]
+    nodes.image_fails = grpc.StatusCode.FAILED_PRECONDITION
+    move(swarm, "n3")
+    nodes.ends_on("n2")
+    assert [task.id for task in cluster.running("db")] == running
+    assert "Service db would lack its image" in nodes.volume().move.message
 
 
 def test_the_leader_dies_at_each_step(swarm: Run, nodes: Nodes) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from swarm_api.images_pb2 import Image
+from swarm_api.images_pb2 import Image, ImageOnNode
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_worker.config import Config
@@ -51,6 +51,27 @@ async def test_an_own_image_stays_when_the_cluster_builds_or_pulls_the_same(tmp_
     images.store.name(WEB.id, "web")
     await collect_all(images.store)
     assert engine.names.get(own) == WEB.id
+
+
+def test_the_image_of_a_stack_that_is_down_goes_last_and_only_for_room() -> None:
+    awaited, other = Image(names=[PINNED], size_bytes=10), Image(names=["other:1"], size_bytes=10)
+    unused = [(9e6, awaited), (9e3, other)]
+    assert list(garbage(unused, 1, 100, [PINNED])) == [other]
+    assert list(garbage(unused, 1e9, 10, [PINNED])) == [other]
+    assert list(garbage(unused, 1e9, 0, [PINNED])) == [other, awaited]
+
+
+async def test_a_node_tells_its_own_pull_from_a_persons_tag(tmp_path: Path) -> None:
+    engine = MemoryEngine()
+
+    async def pull() -> None:
+        engine.put(WEB, "web:latest")
+
+    await service_of(engine, tmp_path).adopt_pulled("web", pull)
+    restarted = service_of(engine, tmp_path)
+    assert (await restarted.LookUpImage(ImageOnNode(name="web:latest"))).is_pulled
+    engine.put(OTHER, "web:latest")
+    assert not (await restarted.LookUpImage(ImageOnNode(name="web:latest"))).is_pulled
 
 
 async def test_an_image_stays_that_someone_names_while_it_is_in_use(tmp_path: Path) -> None:

@@ -14,13 +14,16 @@ from swarm_worker.tasks.runtime import RefusedError
 
 GRACE_S = 3600.0  # for the deploy that follows a push or a build, and the attempt that resumes a download
 
+#: Returns some of the names and ids that it is given.
+Ask = Callable[[list[str]], Awaitable[Collection[str]]]
+
 log = structlog.get_logger(__name__)
 
 
 async def collect(
-    store: ImageStore, kept_of: Callable[[list[str]], Awaitable[Collection[str]]], max_age_s: float, limit_bytes: int
+    store: ImageStore, kept_of: Ask, max_age_s: float, limit_bytes: int, awaited_of: Ask | None = None
 ) -> None:
-    """Remove garbage once. `kept_of` asks the managers; if it raises, no image is removed."""
+    """Remove garbage once. `kept_of` and `awaited_of` ask the managers; if they raise, no image is removed."""
     await in_thread(_sweep, store.incoming)
     await in_thread(store.forget_removed)
     managed = [image for image in await in_thread(store.all) if image.is_managed]
@@ -31,7 +34,9 @@ async def collect(
             await in_thread(store.manage, image.engine_id)
         else:
             unused.append((time.time() - used_at_s[image.engine_id], image))
-    for image in garbage(unused, max_age_s, limit_bytes):
+    names = [name for _, image in unused for name in all_names(image)]
+    awaited = await awaited_of(names) if awaited_of and names else ()
+    for image in garbage(unused, max_age_s, limit_bytes, awaited):
         try:
             if await in_thread(store.remove, image, used_at_s[image.engine_id]):
                 log.info("unused image removed", id=image.id, names=list(image.names))
@@ -39,11 +44,21 @@ async def collect(
             log.info("unused image stays", id=image.id, reason=str(error))
 
 
-def garbage(unused: Sequence[tuple[float, Image]], max_age_s: float, limit_bytes: int) -> Iterator[Image]:
-    """Of images with the seconds since their last use, the oldest: until none is too old, and the rest fit."""
+def garbage(
+    unused: Sequence[tuple[float, Image]], max_age_s: float, limit_bytes: int, awaited: Collection[str] = ()
+) -> Iterator[Image]:
+    """Of images with the seconds since their last use, the oldest: until none is too old, and the rest fit.
+
+    Those that a deploy will take, as after `down`, are never too old, and are the last to make room.
+    """
+
+    def is_awaited(image: Image) -> bool:
+        return any(name in awaited for name in all_names(image))
+
     total_bytes = sum(image.size_bytes for _, image in unused)
-    for age_s, image in sorted(unused, key=lambda one: -one[0]):
-        if age_s > max_age_s or (total_bytes > limit_bytes and age_s > GRACE_S):
+    for age_s, image in sorted(unused, key=lambda one: (is_awaited(one[1]), -one[0])):
+        is_too_old = age_s > max_age_s and not is_awaited(image)
+        if is_too_old or (total_bytes > limit_bytes and age_s > GRACE_S):
             total_bytes -= image.size_bytes
             yield image
 

@@ -28,6 +28,7 @@ from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
+from swarm_worker.images.pulled_names import PulledNames
 from swarm_worker.images.snapshots import IMAGE_FILE, ImageReader, send_image
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
@@ -50,6 +51,7 @@ class ImageService:
         """`describe` tells the managers which images the node has now."""
         self.store = store
         self.describe = describe
+        self._pulled = PulledNames(store.incoming.with_name("pulled.json"))
         self._transfers = transfers
         self._trusts_workers = trusts_workers
         self._exports: dict[str, Export] = {}  # by the image's id
@@ -74,6 +76,8 @@ class ImageService:
             whole = await in_thread(self.store.complete, name)
             if before is None or before.engine_id not in (pulled.engine_id, whole.engine_id):
                 await in_thread(self.store.manage, name)
+                if not digest_in(name):
+                    await in_thread(self._pulled.add, name, whole.engine_id)
 
     async def pin_copy(self, name: str, pinned: str) -> bool:
         """See `tasks.executor.PinCopy`."""
@@ -142,7 +146,9 @@ class ImageService:
         if found is None:
             return ImageOnNode()
         image_id = await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found))
-        return ImageOnNode(id=image_id, platform=found.platform)
+        return ImageOnNode(
+            id=image_id, platform=found.platform, is_pulled=self._pulled.has(request.name, found.engine_id)
+        )
 
     async def OfferImage(self, request: OfferImageRequest) -> AsyncIterator[TransferSource]:
         """Let another node read an image until the call ends."""
@@ -172,6 +178,7 @@ class ImageService:
         finally:
             fetching.cancel()
         await in_thread(self.store.name, request.id, request.name)
+        await in_thread(self._pulled.discard, request.name)
         await self.describe()
 
     async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:

@@ -106,11 +106,17 @@ class Images:
             from swarm_worker.images.garbage import collect
 
             try:
-                await collect(self.service.store, self._kept, config.unused_images_age_s, config.unused_images_bytes)
+                limits = config.unused_images_age_s, config.unused_images_bytes
+                await collect(self.service.store, self._kept, *limits, self._awaited)
             except (EngineError, OSError, grpc.aio.AioRpcError) as error:
                 log.info("unused images stay for now", reason=str(error))
 
     async def _kept(self, names: list[str]) -> set[str]:
+        return set((await self._ask_about(names)).names)
+
+    async def _awaited(self, names: list[str]) -> set[str]:
+        return set((await self._ask_about(names)).awaited)
+
+    async def _ask_about(self, names: list[str]) -> ImageNames:
         async with self._leader() as channel:
-            kept = await ImagesStub(channel).ListKeptImages(ImageNames(names=names), timeout=_ASK_TIMEOUT_S)
-        return set(kept.names)
+            return await ImagesStub(channel).ListKeptImages(ImageNames(names=names), timeout=_ASK_TIMEOUT_S)

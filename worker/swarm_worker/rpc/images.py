@@ -17,12 +17,15 @@ from swarm_api.images_pb2 import (
     RemoveImageRequest,
     RemoveImageResponse,
 )
+from swarm_api.node_volumes_pb2 import FetchProgress, FetchTaskImagesRequest
 
 from swarm_worker.engine.calls import images
 from swarm_worker.images.snapshots import image_parts
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.transfers.disk import require_room
+
+_ANSWER_INTERVAL_S = 1.0
 
 
 class ImageRpcs(ContainerRpcs):
@@ -34,6 +37,21 @@ class ImageRpcs(ContainerRpcs):
         await images.remove(self._engine, engine_name(request.image.name), force=request.force)
         await self._images.describe()
         return RemoveImageResponse()
+
+    async def FetchTaskImages(self, request: FetchTaskImagesRequest) -> AsyncIterator[FetchProgress]:
+        """Get a task's images as its start would."""
+        executor = self._tasks.executor_with(request.logins, lambda _: None)
+        fetching = asyncio.create_task(executor.with_images(request.task))
+        try:
+            await asyncio.wait([fetching], timeout=_ANSWER_INTERVAL_S)
+            while not fetching.done():
+                yield FetchProgress()
+                await asyncio.wait([fetching], timeout=_ANSWER_INTERVAL_S)
+            fetching.result()
+        finally:
+            fetching.cancel()
+            executor.close()
+        yield FetchProgress(is_complete=True)
 
     async def InspectImage(self, request: InspectImageRequest) -> InspectImageResponse:
         """Return the engine's description of the image with this id."""

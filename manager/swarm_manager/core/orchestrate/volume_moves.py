@@ -5,6 +5,7 @@ Theory of operation
 
     `Volume.data` names the source until the one commit that makes the move DONE, and the target from then on, so tasks
     never have two places to choose from.  That commit follows the target's word that the whole copy is on its disk.
+    While CHECKING, the target gets the images of the running tasks, so none stops for a start that cannot succeed.
     From STOPPING on, the planner stops the tasks on the source, and their replacements wait (`closed_nodes`).
 
     The commit that ends a move also notes the copy that has lost, the source's or the target's, as a leftover.  No task
@@ -23,6 +24,9 @@ from swarm_api.objects_pb2 import Node, Service, Task, Volume, VolumeMove
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import is_moving
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 
 from swarm_manager.core.data.claims import (
     claims_on,
@@ -71,6 +75,31 @@ def writers(view: View, volumes: Sequence[Volume]) -> list[Task]:
     source, names = view.nodes[volumes[0].move.source_node_id], set(map(name_of, volumes))
     placed = (task for task in view.tasks_on_node(source.id).values() if is_live(task) and is_assigned(task))
     return [task for task in placed if names.intersection(local_volumes(task, source))]
+
+
+def arriving_tasks(view: View, volumes: Sequence[Volume]) -> list[Task]:
+    """Return the running tasks that the move stops, as the target needs them to get their images beforehand."""
+    arriving = []
+    for task in writers(view, volumes):
+        if task.status.state == TASK_STATE_RUNNING:
+            bare = Task(id=task.id, service_id=task.service_id, slot=task.slot, spec=task.spec)
+            bare.service_annotations.CopyFrom(task.service_annotations)
+            bare.node_id = volumes[0].move.target_node_id
+            del bare.spec.container.mounts[:]
+            bare.spec.container.mounts.extend(one for one in task.spec.container.mounts if one.type == Mount.TYPE_IMAGE)
+            bare.spec.container.ClearField("secrets")
+            bare.spec.container.ClearField("configs")
+            arriving.append(bare)
+    return arriving
+
+
+def arriving_specs(view: View, node_id: str) -> Iterator[TaskSpec]:
+    """Yield the specs whose images the node may be getting for a move."""
+    for volume in view.volumes.values():
+        move = volume.move
+        is_coming = is_moving(volume) and move.target_node_id == node_id and move.source_node_id in view.nodes
+        if is_coming:
+            yield from (task.spec for task in writers(view, [volume]))
 
 
 def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, str]]:

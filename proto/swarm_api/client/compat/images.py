@@ -111,6 +111,15 @@ class ClientFacts:
     def service(self, name: str) -> Service | None:
         return self._services.get(name)
 
+    def taken_down(self, _: str) -> None:
+        """Only later releases note that."""
+
+    def is_from_registry(self, _: str) -> bool:
+        return False
+
+    def is_lost(self, _service: str, _image: str, _digest: str) -> bool:
+        return False
+
     def has_started(self, _: Service) -> bool:
         return True
 
