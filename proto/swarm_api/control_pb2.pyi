@@ -1204,6 +1204,8 @@ class ServiceProgress(_message.Message):
     SUPERSEDED_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     WAIT_IS_LIMITED_FIELD_NUMBER: _builtins.int
+    LATEST_FAILURE_FIELD_NUMBER: _builtins.int
+    DEAD_END_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -1237,6 +1239,10 @@ class ServiceProgress(_message.Message):
     """only from WaitServices: a user has replaced the write, and the numbers are of what came later"""
     wait_is_limited: _builtins.bool
     """it waits for a task to listen, or for an earlier version to return; the manager ends that wait"""
+    latest_failure: _builtins.str
+    """only from WaitServices, while it waits: why its latest task failed"""
+    dead_end: _builtins.bool
+    """the same: since the write its image is refused, or it crashes at every start"""
     @_builtins.property
     def anonymous_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths of anonymous volumes that hold its tasks on their nodes, once written"""
@@ -1283,13 +1289,24 @@ class ServiceProgress(_message.Message):
         superseded: _builtins.bool = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         wait_is_limited: _builtins.bool = ...,
+        latest_failure: _builtins.str | None = ...,
+        dead_end: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "dead_end", b"dead_end", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__dead_end: _TypeAlias = _typing.Literal["dead_end"]  # noqa: Y015
+    _WhichOneofArgType__dead_end: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end"]  # noqa: Y015
+    _WhichOneofReturnType__latest_failure: _TypeAlias = _typing.Literal["latest_failure"]  # noqa: Y015
+    _WhichOneofArgType__latest_failure: _TypeAlias = _typing.Literal["_latest_failure", b"_latest_failure"]  # noqa: Y015
     _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
     _WhichOneofArgType__rebalance_waits_for: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__dead_end) -> _WhichOneofReturnType__dead_end | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__latest_failure) -> _WhichOneofReturnType__latest_failure | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rebalance_waits_for) -> _WhichOneofReturnType__rebalance_waits_for | None: ...
 
 Global___ServiceProgress: _TypeAlias = ServiceProgress  # noqa: Y015
@@ -4263,6 +4280,7 @@ class StackChange(_message.Message):
     TASKS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     DEFERRED_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     kind: _objects_pb2.ObjectKind.ValueType
     id: _builtins.str
     name: _builtins.str
@@ -4271,6 +4289,8 @@ class StackChange(_message.Message):
     """of an object that is updated: the first fields that differ"""
     deferred: _builtins.bool
     """a removed service runs on until the deploy has succeeded, or needs its place"""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
     def before(self) -> _specs_pb2.ServiceSpec:
         """In a dry run, of a service that the caller may see. The specs have names in place of ids."""
@@ -4296,12 +4316,15 @@ class StackChange(_message.Message):
         tasks: _abc.Iterable[Global___TaskChange] | None = ...,
         fields: _abc.Iterable[Global___FieldDiff] | None = ...,
         deferred: _builtins.bool = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "after", b"after", "before", b"before", "shown_name", b"shown_name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "deferred", b"deferred", "fields", b"fields", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "deferred", b"deferred", "fields", b"fields", "id", b"id", "kind", b"kind", "name", b"name", "shown_name", b"shown_name", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___StackChange: _TypeAlias = StackChange  # noqa: Y015
 
