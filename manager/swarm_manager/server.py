@@ -103,6 +103,7 @@ from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_drain import LogDrainRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
 from swarm_manager.relay.move_partner import MovePartner
+from swarm_manager.relay.own_files import own_file_warnings
 from swarm_manager.relay.pin_images import PinImages
 from swarm_manager.relay.readings import ReadingRpcs
 from swarm_manager.relay.registry_logins import RegistryAndLoginRpcs
@@ -292,7 +293,7 @@ class Manager:
         pin_images = PinImages(self._store, self._tunnels, self._sessions.is_connected)
         steps: list[Step] = [MountSurveyor(self._tunnels), pin_images]
         servicers = {
-            "Control": ControlRpcs(self._store, steps),
+            "Control": ControlRpcs(self._store, steps, partial(own_file_warnings, self._tunnels)),
             "Containers": ContainerRpcs(
                 self._store, self._tunnels, self._record_calls, self._ask_for_caller, self._kept_logs
             ),

@@ -1,5 +1,8 @@
 """Scaling, stopping, starting and restarting several services in one commit."""
 
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+
 from swarm_api.control_pb2 import (
     ChangeServicesRequest,
     ChangeServicesResponse,
@@ -19,17 +22,23 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
+
+#: Asks nodes, and warns of the files that would be lost with the containers of these services.
+OwnFileWarnings = Callable[[View, Sequence[Service]], Awaitable[list[str]]]
 
 
 class ServiceChangeRpcs(ServicerBase):
     """ChangeServices, PreviewServiceChange."""
 
+    _own_file_warnings: OwnFileWarnings | None = None
+
     async def ChangeServices(self, request: ChangeServicesRequest) -> ChangeServicesResponse:
         """Do the action to all of the services, or to none."""
+        warnings = await self._warnings_before(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
             try:
@@ -40,9 +49,19 @@ class ServiceChangeRpcs(ServicerBase):
                 raise BadRequestError(error.cause, error.remedy) from None
             for step in steps:
                 _record(snapshot, changes, step, request)
+            response.warnings.extend(warnings)
             return response
 
         return await write(self._store, request, ChangeServicesResponse, decide)
+
+    async def _warnings_before(self, request: ChangeServicesRequest) -> list[str]:
+        """Look into the containers that the action ends, while they still run."""
+        if self._own_file_warnings is not None and request.action in (request.ACTION_STOP, request.ACTION_RESTART):
+            view = self._store.snapshot
+            with suppress(ManagerError, UnknownServiceError, ActionError):  # the decision refuses
+                steps, _ = plan_action(request, _candidates(view, request))
+                return await self._own_file_warnings(view, [step.service for step in steps])
+        return []
 
     async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
         """Return the warnings about data and guards that a scale, a rollback or a removal would give."""

@@ -1,0 +1,1 @@
+"""What a slot keeps with its data, and what it cannot keep."""
