@@ -76,6 +76,7 @@ class BackupRestore(_message.Message):
     FOLLOWS_FAILED_LOAD_FIELD_NUMBER: _builtins.int
     LIVE_FIELD_NUMBER: _builtins.int
     PLAN_ID_FIELD_NUMBER: _builtins.int
+    LOADED_VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
@@ -128,6 +129,10 @@ class BackupRestore(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """such as where the old files were kept"""
 
+    @_builtins.property
+    def loaded_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___LoadedVolume]:
+        """with is_swapping"""
+
     def __init__(
         self,
         *,
@@ -155,14 +160,44 @@ class BackupRestore(_message.Message):
         follows_failed_load: _builtins.bool = ...,
         live: _builtins.bool = ...,
         plan_id: _builtins.str = ...,
+        loaded_volumes: _abc.Iterable[Global___LoadedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_lost", b"was_lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupRestore: _TypeAlias = BackupRestore  # noqa: Y015
+
+@_typing.final
+class LoadedVolume(_message.Message):
+    """An anonymous volume that a node has made for a load, and that the load has written."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    DUMP_OF_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    target: _builtins.str
+    """where the service has it"""
+    dump_of: _builtins.str
+    """the volume or folder whose dump was loaded"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        target: _builtins.str = ...,
+        dump_of: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_of", b"dump_of", "name", b"name", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LoadedVolume: _TypeAlias = LoadedVolume  # noqa: Y015
 
 @_typing.final
 class BackupTest(_message.Message):

@@ -136,6 +136,7 @@ class BackupSeriesSpec(_message.Message):
     REPOSITORY_FIELD_NUMBER: _builtins.int
     ANONYMOUS_TARGET_FIELD_NUMBER: _builtins.int
     REPLICATED_FIELD_NUMBER: _builtins.int
+    OUTER_DATA_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """has the copy"""
     node_name: _builtins.str
@@ -148,6 +149,8 @@ class BackupSeriesSpec(_message.Message):
     """where its service has it, if it is an anonymous volume"""
     replicated: _builtins.bool
     """it stands for all copies; see BackupPolicy.replicated"""
+    outer_data: _builtins.str
+    """of an anonymous volume: the volume or folder in whose mount it lies, with templates"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations:
         """the volume's name and labels, or the folder's path; replicas' series share a name"""
@@ -167,10 +170,11 @@ class BackupSeriesSpec(_message.Message):
         repository: _builtins.str = ...,
         anonymous_target: _builtins.str = ...,
         replicated: _builtins.bool = ...,
+        outer_data: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "owner", b"owner", "replicated", b"replicated", "repository", b"repository", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "outer_data", b"outer_data", "owner", b"owner", "replicated", b"replicated", "repository", b"repository", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,6 +185,26 @@ class BackupRecord(_message.Message):
     """A complete backup."""
 
     DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class HostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     TARGET_ID_FIELD_NUMBER: _builtins.int
@@ -196,6 +220,7 @@ class BackupRecord(_message.Message):
     VANISHED_FILES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     MOMENT_ID_FIELD_NUMBER: _builtins.int
+    HOSTNAMES_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -230,6 +255,10 @@ class BackupRecord(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """likewise; kept only for the latest backup"""
 
+    @_builtins.property
+    def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """of a backup of files; see Volume.NodeData.hostnames"""
+
     def __init__(
         self,
         *,
@@ -247,10 +276,11 @@ class BackupRecord(_message.Message):
         vanished_files: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         moment_id: _builtins.str = ...,
+        hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "is_dump", b"is_dump", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "hostnames", b"hostnames", "is_dump", b"is_dump", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarm_api import backup_restore_state_pb2 as _backup_restore_state_pb2
 from swarm_api import dispatcher_pb2 as _dispatcher_pb2
 from swarm_api import node_backups_pb2 as _node_backups_pb2
 from swarm_api import objects_pb2 as _objects_pb2
@@ -77,6 +78,9 @@ class DumpLoader(_message.Message):
 
     TASK_FIELD_NUMBER: _builtins.int
     NEEDS_FIELD_NUMBER: _builtins.int
+    KEEPS_NEW_VOLUMES_FIELD_NUMBER: _builtins.int
+    keeps_new_volumes: _builtins.bool
+    """its slot will get the RestoreProgress.loaded_volumes"""
     @_builtins.property
     def task(self) -> _objects_pb2.Task:
         """without networks and ports; the node exchanges its mounts"""
@@ -90,10 +94,11 @@ class DumpLoader(_message.Message):
         *,
         task: _objects_pb2.Task | None = ...,
         needs: _abc.Iterable[_dispatcher_pb2.Assignment] | None = ...,
+        keeps_new_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["needs", b"needs", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keeps_new_volumes", b"keeps_new_volumes", "needs", b"needs", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -109,6 +114,7 @@ class RestoreProgress(_message.Message):
     IS_COMPLETE_FIELD_NUMBER: _builtins.int
     IS_STAGED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    LOADED_VOLUMES_FIELD_NUMBER: _builtins.int
     activity: _builtins.str
     """a sentence that says what the node does or waits for"""
     is_complete: _builtins.bool
@@ -118,6 +124,10 @@ class RestoreProgress(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with is_staged"""
 
+    @_builtins.property
+    def loaded_volumes(self) -> _containers.RepeatedCompositeFieldContainer[_backup_restore_state_pb2.LoadedVolume]:
+        """with is_staged"""
+
     def __init__(
         self,
         *,
@@ -125,10 +135,11 @@ class RestoreProgress(_message.Message):
         is_complete: _builtins.bool = ...,
         is_staged: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        loaded_volumes: _abc.Iterable[_backup_restore_state_pb2.LoadedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activity", b"activity", "is_complete", b"is_complete", "is_staged", b"is_staged", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activity", b"activity", "is_complete", b"is_complete", "is_staged", b"is_staged", "loaded_volumes", b"loaded_volumes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1127,6 +1127,7 @@ class Task(_message.Message):
     PROOF_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
     FALLS_BACK_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
@@ -1159,6 +1160,8 @@ class Task(_message.Message):
     turn: Global___Task.Turn.ValueType
     falls_back: _builtins.bool
     """it brings the earlier release back to its slot, after an update has failed there"""
+    hostname: _builtins.str
+    """Its container's, if its slot keeps that with its data; set when it is placed. Its node is sent it in the spec."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1257,11 +1260,12 @@ class Task(_message.Message):
         proof: Global___Proof | None = ...,
         fallback: Global___Fallback | None = ...,
         falls_back: _builtins.bool = ...,
+        hostname: _builtins.str = ...,
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3065,6 +3069,26 @@ class Volume(_message.Message):
         STATE_OCCUPIED: Volume.NodeData.State.ValueType  # 4
         """it was PLANNED, but the node still has a copy that the cluster gave up"""
 
+        @_typing.final
+        class HostnamesEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         NODE_ID_FIELD_NUMBER: _builtins.int
         USERS_FIELD_NUMBER: _builtins.int
         CREATED_AT_FIELD_NUMBER: _builtins.int
@@ -3074,6 +3098,8 @@ class Volume(_message.Message):
         PATH_KIND_FIELD_NUMBER: _builtins.int
         ONLY_FOUND_FIELD_NUMBER: _builtins.int
         IS_WRITTEN_FIELD_NUMBER: _builtins.int
+        HOSTNAMES_FIELD_NUMBER: _builtins.int
+        HAS_RESTORED_HOSTNAMES_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -3086,12 +3112,18 @@ class Volume(_message.Message):
         """of a folder: its containers only read it, or write to a file server"""
         is_written: _builtins.bool
         """of a folder: a slot has written there, and stays with it"""
+        has_restored_hostnames: _builtins.bool
+        """they are those of a backup, and no task has started since"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
 
         @_builtins.property
         def created_at(self) -> _timestamp_pb2.Timestamp: ...
+        @_builtins.property
+        def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+            """of the tasks that write them, by SERVICE/SLOT"""
+
         def __init__(
             self,
             *,
@@ -3104,10 +3136,12 @@ class Volume(_message.Message):
             path_kind: _types_pb2.PathKind.ValueType = ...,
             only_found: _builtins.bool = ...,
             is_written: _builtins.bool = ...,
+            hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+            has_restored_hostnames: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,7 +13,7 @@ from swarm_api.backup_restores_pb2 import (
     TestBackupsRequest,
     TestBackupsResponse,
 )
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.ids import ID_LENGTH, new_id
 from swarm_api.kinds import BACKUP_TARGET, NODE, VOLUME, name_of, permission_noun
 from swarm_api.objects_pb2 import Volume
@@ -26,9 +26,10 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, se
 from swarm_manager.control.volume_checks import refuse_removed, target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets
-from swarm_manager.core.backups.anonymous import unmounted_warnings
+from swarm_manager.core.backups.anonymous import inner_volume_warnings, unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.inner_folders import inner_folders
+from swarm_manager.core.backups.inner_volumes import inner_series
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.moments import mismatch_warnings, series_of_moment, skipped_moments
 from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
@@ -44,7 +45,15 @@ from swarm_manager.core.backups.restore_places import (
     old_copy_warnings,
 )
 from swarm_manager.core.backups.restored_state import is_reading_targets
-from swarm_manager.core.backups.restores import Pick, begin, can_load_live, lacks_dump, record_at, refuse_second
+from swarm_manager.core.backups.restores import (
+    Pick,
+    begin,
+    can_load_live,
+    lacks_dump,
+    needs_no_restore,
+    record_at,
+    refuse_second,
+)
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.data.copies import Copy, place_of
@@ -104,6 +113,8 @@ class BackupRestoresRpcs(ServicerBase):
             chosen = [series for series in filter(sees(view), view.backup_series.values()) if has_backup(view, series)]
             if missing := names - set(map(name_of, chosen)):
                 raise NotFoundError(f"There is no backup of {min(missing)[:200]!r}", _LIST_THEM)
+            of_files = [series for series in chosen if name_of(series) in names and not series.records[-1].is_dump]
+            names.update(name_of(inner) for series in of_files for inner in inner_series(view, series))
             for series in chosen:
                 if name_of(series) in names or (not names and _may_update(view, series)):
                     require(view, ["update"], VOLUME.noun, series.spec.owner)
@@ -156,6 +167,14 @@ def _pick(request: RestoreBackupsRequest) -> Pick:
     return Pick.LATEST if request.as_in_0_3 else Pick.UNDISPUTED
 
 
+def _nearest(view: View, series: BackupSeries, wanted: BackupRecord) -> BackupRecord:
+    """Return the backup that was taken closest to another one; a doubtful one only if there is no other."""
+    stored = (record for record in reversed(series.records) if record.target_id in view.backup_targets)
+    return min(
+        stored, key=lambda record: (bool(record.doubts) and not wanted.doubts, abs(record.taken_s - wanted.taken_s))
+    )
+
+
 def _joined(sentences: list[str]) -> str:
     text = sentences[0]
     for shown, sentence in enumerate(sentences[1:], 1):
@@ -172,6 +191,7 @@ class _Plan:
         self._view, self._changes, self._request = view, changes, request
         self._reply, self._taken = RestoreBackupsResponse(), destinations(view)
         self._snapshot_id = request.snapshot_id
+        self._inner_snapshot_ids: dict[str, str] = {}  # by series, for those that share no moment with the named one
         self._stored_plan_id = request.confirmed_plan or new_id()
 
     def decide(self) -> RestoreBackupsResponse:
@@ -216,7 +236,12 @@ class _Plan:
                 field="together",
             )
             cause = f"A restore of {named.volume} would also set back {first_few(set_back)}"
-            raise RefusedError(f"{cause}, as they were backed up at one moment", remedy)
+            why = (
+                "as its mount contains other data"
+                if self._inner_snapshot_ids
+                else "as they were backed up at one moment"
+            )
+            raise RefusedError(f"{cause}, {why}", remedy)
 
     def _mind_inner_folders(self) -> None:
         """Refuse to overwrite other data that lie in a restored folder, or else warn of that."""
@@ -262,7 +287,12 @@ class _Plan:
             raise RefusedError(str(error)) from None
         self._snapshot_id = record.snapshot_id
         others = {other.id for other in series_of_moment(view, record)} - {series.id}
-        return [named, *self._belonging_to(named, others)]
+        for inner in inner_series(view, series):
+            # A load writes into the present one, unless that is lost.
+            is_needed = not record.is_dump or not is_up(view, inner.spec.node_id)
+            if is_needed and inner.id not in others:
+                self._inner_snapshot_ids[inner.id] = _nearest(view, inner, record).snapshot_id
+        return [named, *self._belonging_to(named, others | self._inner_snapshot_ids.keys())]
 
     def _belonging_to(self, named: Covered, series_ids: set[str]) -> Iterator[Covered]:
         """Yield the data of these series, but for those that have gone to another node or service since."""
@@ -305,7 +335,7 @@ class _Plan:
         lost = []
         for covered in filter(self._is_lost, covered_copies(view)):
             series, place = current_series(view, covered, "", 0), place_of(view, covered.copy)
-            if not _may_update(view, series):
+            if not _may_update(view, series) or needs_no_restore(view, covered):
                 continue
             if has_backup(view, series):
                 lost.append(replace(covered, series=series))
@@ -346,12 +376,13 @@ class _Plan:
         refuse_second(group)
         asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
         asked.plan_id = self._stored_plan_id
-        asked.snapshot_id = self._snapshot_id
         asked.node_id = self._node_for(group)
         node, begun = view.name_of_node(asked.node_id), []
         warnings = [f"Node {node} {why}; change the service." for why in misfits(view, group, asked.node_id)]
         for covered in group:
-            owner = current_series(view, covered, "", 0).spec.owner
+            current = current_series(view, covered, "", 0)
+            owner = current.spec.owner
+            asked.snapshot_id = self._inner_snapshot_ids.get(current.id, self._snapshot_id)
             asked.privileged = may_be_privileged(view, request.as_name or owner)
             if (
                 warnings and is_folder(covered.volume) and not asked.privileged
@@ -365,7 +396,8 @@ class _Plan:
             self._taken.add((restore.volume, restore.node_id))
             record = record_at(view, series, snapshot_id=restore.snapshot_id)
             warnings += restore_warnings(series, record, request.at_s)
-            warnings += unmounted_warnings(view, series)
+            warnings += unmounted_warnings(view, series, stops_service=series.id in self._inner_snapshot_ids)
+            warnings += inner_volume_warnings(view, series, [other.restore.volume for other in begun])
             if not request.snapshot_id:
                 warnings += skipped_moments(series, record, request.at_s)
             self._reply.restores.add(

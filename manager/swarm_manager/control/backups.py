@@ -29,6 +29,7 @@ from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
 from swarm_manager.core.backups.doubts import with_accepted
+from swarm_manager.core.backups.inner_volumes import inner_volumes, takes_dumps
 from swarm_manager.core.backups.moments import join_runs, resting_tasks, taken_together
 from swarm_manager.core.backups.policies import (
     Covered,
@@ -199,6 +200,8 @@ def _groups(view: View, names: set[str]) -> list[list[Covered]]:
         if names:
             refuse_busy(view, covered.volume, [covered.copy.node_id], besides=Work.BACKUP)
         chosen.add((name_of(covered.volume), covered.copy.node_id))
+        if names and not (covered.policy and takes_dumps(covered.policy)):
+            chosen.update((name_of(inner), covered.copy.node_id) for inner in inner_volumes(view, covered.volume))
     return [
         group
         for group in taken_together(view, covered_copies(view))

@@ -26,12 +26,14 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
+from swarm_manager.core.orchestrate.anonymous_volumes import with_restored_volumes
 from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.data_waits import DataWaits, possible_heirs
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.found_data import judge_reports
 from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
+from swarm_manager.core.orchestrate.hostnames import give_hostnames
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
@@ -144,13 +146,14 @@ def plan(
     for service_id in sorted(active):
         orchestrate(txn, service_id)
     rebalance(txn, active)
-    waiting = _waiting(txn, scope)
+    waiting = with_restored_volumes(txn, _waiting(txn, scope))
     assigned = _place(txn, waiting)
     assigned += _place(txn, take_idle_addresses(txn, waiting))
     for service in _recreating(txn, scope.services):
         assigned += recreate_lost_replicas(txn, service, _place)
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
+    give_hostnames(txn, assigned)
     charge_plan(txn, scope.services)
     retire(txn, covers)
     _allocate_gateways(txn, scope, assigned)

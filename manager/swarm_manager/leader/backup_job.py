@@ -24,6 +24,7 @@ from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
+from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.orchestrate.budget import Blocked, blocked, charged
 from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
@@ -173,6 +174,7 @@ class BackupJob:
             raise BackupError(f"Node {series.spec.node_name} names no new snapshot; read its log.")
         if target.id not in self.store.snapshot.backup_targets:
             raise BackupError("Its target was removed meanwhile; run it again.")
+        copy = copy_on(self.store.snapshot.named(VOLUME, name_of(series)), series.spec.node_id)
         return BackupRecord(
             snapshot_id=stored.id,
             target_id=target.id,
@@ -183,6 +185,7 @@ class BackupJob:
             is_dump=request.HasField("dump"),
             node_name=series.spec.node_name,
             moment_id=series.run.moment_id,
+            hostnames=dict(copy.hostnames) if copy and not request.HasField("dump") else {},
             changed_files=stored.changed_files,
             vanished_files=stored.vanished_files,
             warnings=[warning[:MAX_PROBLEM_LENGTH] for warning in stored.warnings[:_MAX_WARNINGS]],

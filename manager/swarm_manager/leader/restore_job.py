@@ -26,6 +26,7 @@ from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
 from swarm_manager.core.backups.default_tests import RETRY_S, put_off
+from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
 from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
@@ -33,6 +34,7 @@ from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.backups.store_request import takes_commands
 from swarm_manager.core.backups.unattended import end_test
+from swarm_manager.core.orchestrate.anonymous_volumes import MAX_VOLUMES
 from swarm_manager.core.orchestrate.disconnects import holds_up_restore
 from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
 from swarm_manager.core.state.objects import copy_of
@@ -235,6 +237,8 @@ class RestoreJobs:
             changes.update(companion)
         for series in map(copy_of, group):
             restore = series.restore
+            for loaded in placed_loaded_volumes(view, series, iter(new_id, ""), changes.now):
+                changes.update(loaded)
             if volume := placed(view, series, new_id(), changes.now):
                 changes.update(volume)
                 for task in tasks_given_up(view, volume, [restore.source_node_id]):
@@ -363,6 +367,10 @@ def _note_progress(progress: RestoreProgress, series: BackupSeries) -> None:
     _note_message(progress.activity, series)
     series.restore.is_swapping |= progress.is_staged  # a former leader may have ordered the swap
     series.restore.warnings[:] = [warning[:MAX_PROBLEM_LENGTH] for warning in progress.warnings[:MAX_PROBLEMS]]
+    if progress.is_staged:
+        loaded = [volume for volume in progress.loaded_volumes if volume.dump_of == series.restore.volume]
+        del series.restore.loaded_volumes[:]
+        series.restore.loaded_volumes.extend(loaded[:MAX_VOLUMES])
 
 
 def _note_written(series: BackupSeries) -> None:

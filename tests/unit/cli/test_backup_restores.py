@@ -50,11 +50,11 @@ class Shop:
         self.path.write_text(FILE % (data, logs))
         assert self.swarm("stack", "deploy", "-d", "-c", str(self.path), "shop").code == 0
         self.new = self.cluster.add_node("n3").id
-        on_loop(self._back_up)
+        on_loop(self.back_up)
 
-    def _back_up(self):
+    def back_up(self):
         now_s = int(time.time())
-        for covered in covered_copies(self.core.snapshot):
+        for covered in (covered for covered in covered_copies(self.core.snapshot) if covered.policy):
             series = current_series(self.core.snapshot, covered, name_of(covered.volume), now_s - 9000)
             for snapshot_id, age_s in (("older", 7300), ("newer", 3700)):
                 record = series.records.add(snapshot_id=snapshot_id, target_id="t1", taken_s=now_s - age_s)

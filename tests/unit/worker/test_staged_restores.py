@@ -111,6 +111,7 @@ def dump_restore(node, load, warnings=()):
     (node.create("db") / "table").write_text("rows")
     node.service._prepared_loading = lambda loader, progress: nullcontext(Loading(loader.task, None, progress, []))
     node.service._fetched_dump = AsyncMock(return_value=io.BytesIO())
+    node.service._unmounted_paths = AsyncMock(return_value=[])
     node.service._run = AsyncMock(return_value=warnings)
     node.service._load_into = load_into
     part = {"id": "r", "volume": "db", "replace": True, "load": {"task_id": "t"}}
@@ -145,3 +146,28 @@ async def test_a_load_that_warns_keeps_the_old_files(backups):  # noqa: F811
     assert not (node.data("db") / "table").exists()
     kept = Path(re.search(r"kept on the node in (\S+);", said)[1])
     assert (kept / "table").read_text() == "rows"
+
+
+@needs_restic
+@pytest.mark.parametrize("is_kept", [True, False])
+async def test_a_load_into_a_volume_of_the_image_counts_only_if_the_task_will_have_that(backups, is_kept):  # noqa: F811
+    async def load_into(scratches, loading):
+        for scratch in scratches.values():
+            scratch.prepare("")
+        inner = loading.task.spec.container.mounts[-1]
+        (scratches[inner.source].staging.files / "table").write_text("loaded rows")
+
+    node, request = backups.node, dump_restore(backups.node, None)
+    node.service._unmounted_paths.return_value = ["/d/data"]
+    node.service._load_into = load_into
+    request.loaders[0].keeps_new_volumes = is_kept
+    request.loaders[0].task.spec.container.mounts.add(type="TYPE_VOLUME", source="db", target="/d")
+    if not is_kept:
+        with pytest.raises(RefusedError, match="wrote to /d/data"):
+            await restore(node, request)
+        return
+    async for progress in node.service.StageRestore(request):
+        if progress.is_staged:
+            [loaded] = progress.loaded_volumes
+            await node.service.SwapRestored(SwapRestoredRequest(id="r"))
+    assert (node.data(loaded.name) / "table").read_text() == "loaded rows"

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import IO, TypeVar
 from weakref import WeakValueDictionary
 
+from swarm_api.backup_restore_state_pb2 import LoadedVolume
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id
@@ -26,12 +27,14 @@ from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.volumes_pb2 import VolumeChunk
 
-from swarm_worker.engine.calls import loaders, system
+from swarm_worker.engine.calls import loaders, system, volumes
 from swarm_worker.errors import CallError
 from swarm_worker.rpc.backups import BackupRpcs
 from swarm_worker.rpc.dump_loads import DumpLoads, Loading, StartAgainError, container_name
+from swarm_worker.rpc.loaded_volumes import declare_lasting, dumped_data, mount_new_volumes, unmounted_paths
 from swarm_worker.rpc.volumes import explained
 from swarm_worker.tasks.headroom import NoRoomError, keeping_headroom, room_at
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
@@ -68,6 +71,8 @@ class _Restore:
     may_swap: asyncio.Event = field(default_factory=asyncio.Event)
     folders: dict[str, Path] = field(default_factory=dict)  #: the present files, by the name of the data
     loadings: list[Loading] = field(default_factory=list)
+    new_volumes: dict[str, LoadedVolume] = field(default_factory=dict)  #: made for the loaders, by name
+    passing: set[str] = field(default_factory=set)  #: those of them that no task would get
     work: asyncio.Task[None] | None = None
     has_all_it_needs: bool = False  #: the images and the dumps are on this node
 
@@ -78,16 +83,16 @@ class _Restore:
     @property
     def names(self) -> list[str]:
         """All data that it may write; a folder comes before those in it."""
-        return sorted({*self.parts, *self.request.companions})
+        return sorted({*self.parts, *self.request.companions, *self.new_volumes})
 
     @property
     def unusable(self) -> set[str]:
         """The data on which their service did not start."""
-        return {part.volume for loading in self.loadings if loading.has_failed_to_start for part, _ in loading.dumps}
+        return {name for loading in self.loadings if loading.has_failed_to_start for name in dumped_data(loading)}
 
     def begins_with_copy(self, name: str) -> bool:
         if self.request.is_test:  # the service may need what its other mounts have, such as its settings
-            return name not in self.parts and bool(self.unusable)
+            return name not in {*self.parts, *self.unusable} and bool(self.unusable)
         return name not in self.unusable
 
     def keeps_old_files(self, name: str) -> bool:
@@ -157,7 +162,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 await self._guard_test(restore, stack)
                 await self._find_folders(restore)
             else:
-                await self._reserve_folders(restore, stack)
+                await self._reserve_folders(restore, restore.names, stack)
                 if all(map(self._is_restored, _as_marked(restore))):
                     return None
                 _refuse_other_files(restore)
@@ -168,17 +173,45 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                     if part.load.task_id == loader.task.id:
                         restore.progress.activity = f"Reading the dump of {part.volume}."
                         loading.dumps.append((part, await self._fetched_dump(part, stack)))
+                await self._add_new_volumes(restore, loading, stack, are_kept=loader.keeps_new_volumes)
             restore.has_all_it_needs = True
             while True:
                 with suppress(StartAgainError):
                     return await self._attempt(restore)
 
+    async def _add_new_volumes(
+        self, restore: _Restore, loading: Loading, stack: AsyncExitStack, *, are_kept: bool
+    ) -> None:
+        """Give the loader the anonymous volumes that it lacks. Those that stay empty are gone after the restore."""
+        if not (paths := await self._unmounted_paths(loading.task.spec.container)):
+            return
+        made = mount_new_volumes(loading.task, paths, restore.request.id, loading.dumps[0][0].volume)
+        by_name = {volume.name: volume for volume in made}
+        restore.new_volumes |= by_name
+        if are_kept:
+            for part, _ in loading.dumps:
+                declare_lasting(part.load, paths)
+        else:
+            restore.passing.update(by_name)
+        if not restore.request.is_test:
+            for name in by_name:
+                stack.push_async_callback(self._remove_if_empty, name)
+            await self._reserve_folders(restore, list(by_name), stack)
+
+    async def _unmounted_paths(self, container: ContainerSpec) -> list[str]:
+        return unmounted_paths(container, await loaders.declared_volumes(self._engine, container))
+
+    async def _remove_if_empty(self, name: str) -> None:
+        with suppress(EngineError, OSError):
+            if not any((await self._volume(name)).folder.iterdir()):
+                await volumes.remove(self._engine, name)
+
     async def _guard_test(self, restore: _Restore, stack: AsyncExitStack) -> None:
         """Watch the folder that gets the dump, and the one above with the scratch files: each may be a disk."""
-        volumes = await self._volumes_folder()
+        disk = await self._volumes_folder()
         dump_bytes = sum(part.snapshot.size_bytes for part in restore.request.parts)
         is_default = restore.request.is_default_test
-        for folder in (volumes, volumes.parent):
+        for folder in (disk, disk.parent):
             guard = keeping_headroom(partial(room_at, folder), dump_bytes, is_default=is_default)
             await stack.enter_async_context(guard)
 
@@ -190,10 +223,10 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 elif (folder := data_folder(name, self._paths.state_dir, follows_links=False)).exists():
                     restore.folders[name] = folder
 
-    async def _reserve_folders(self, restore: _Restore, stack: AsyncExitStack) -> None:
+    async def _reserve_folders(self, restore: _Restore, names: Sequence[str], stack: AsyncExitStack) -> None:
         """Lock the data, and make those that are missing. A companion that cannot be swapped is left out."""
         privileged = all(part.privileged for part in restore.request.parts)
-        for name in restore.names:
+        for name in names:
             if (lock := self._writing(name)).locked():
                 restore.progress.activity = f"Waiting for other work on {name} to end."
             await stack.enter_async_context(lock)
@@ -234,6 +267,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 with _with_advice("" if restore.request.is_test else _NEEDS_MORE):
                     await self._load_into(scratches, loading)
                 await _on_thread(_judge_load, loading, scratches)
+                await _on_thread(_refuse_passing_data, restore, loading, scratches)
             if not restore.request.is_test:
                 await self._swap(restore, scratches, journal)
         finally:
@@ -242,14 +276,14 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
 
     async def _fill_scratch(self, restore: _Restore, name: str, scratches: dict[str, Scratch]) -> None:
         part, present = restore.parts.get(name), restore.folders.get(name)
-        if part is None and present is None:
+        if part is None and present is None and name not in restore.new_volumes:
             return
         inner = folder_in(scratches, name)
         if inner is None:
             scratch = scratches[name] = await self._new_scratch(restore, name)
             await _on_thread(scratch.staging.note_as, scratch.note)
             await _on_thread(scratch.staging.write, VolumeChunk())
-        if part is not None and not part.HasField("load"):
+        if part is not None and not part.HasField("load") and name not in restore.unusable:
             restore.progress.activity = f"Reading the backup of {name}."
             if inner is None:
                 await _fetch_files(part, scratch.staging, self._paths.restores_dir)
@@ -282,6 +316,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
     async def _swap(self, restore: _Restore, scratches: dict[str, Scratch], journal: Path) -> None:
         changed = {}
         for name, scratch in scratches.items():
+            if name in restore.passing:
+                continue
             if name in restore.parts or not await _on_thread(scratch.is_untouched):
                 changed[name] = scratch
                 await _on_thread(scratch.staging.sync)
@@ -296,6 +332,10 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             place = machine_path(scratch.staging.old_files)
             kept_note = f"The old files are kept on the node in {place}; delete them when you are done."
             restore.progress.warnings.append(f"{why} {kept_note}")
+        filled = (name for name, scratch in changed.items() if any(scratch.staging.files.iterdir()))
+        restore.progress.loaded_volumes.extend(
+            restore.new_volumes[name] for name in filled if name in restore.new_volumes
+        )
         restore.progress.activity = "Replacing the old files."
         restore.progress.is_staged = True
         await restore.may_swap.wait()
@@ -342,6 +382,17 @@ def _judge_load(loading: Loading, scratches: dict[str, Scratch]) -> None:
         raise RefusedError(f"The load wrote nothing to {names}; mount it where {loading.service} keeps its data.")
     for scratch in written:
         scratch.keeps_old_files |= loading.has_warned and scratch.present is not None
+
+
+def _refuse_passing_data(restore: _Restore, loading: Loading, scratches: dict[str, Scratch]) -> None:
+    """Refuse a load that wrote into an anonymous volume inside the dumped data, if no task will get that volume."""
+    for name in sorted(restore.passing & dumped_data(loading)) if not restore.request.is_test else ():
+        if not scratches[name].is_untouched():
+            path = restore.new_volumes[name].target
+            raise RefusedError(
+                f"The load wrote to {path}, where {loading.service} would start with a new anonymous volume; "
+                "mount a named volume there, and restore again."
+            )
 
 
 def _as_marked(restore: _Restore) -> list[RestoreSnapshotRequest]:

@@ -1,13 +1,18 @@
 """The way back to its slot for an anonymous volume that was deleted and is restored."""
 
+from collections.abc import Collection, Iterator
+
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
 
+from swarm_manager.core.backups.inner_volumes import inner_volumes
+from swarm_manager.core.backups.loaders import is_made_by_load
 from swarm_manager.core.data.claims import (
     slots_of,
 )
+from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.state.snapshot import View
 
 
@@ -23,7 +28,7 @@ def origin_of(view: View, series: BackupSeries) -> Volume.Anonymous:
     return origin
 
 
-def unmounted_warnings(view: View, series: BackupSeries) -> list[str]:
+def unmounted_warnings(view: View, series: BackupSeries, *, stops_service: bool = False) -> list[str]:
     """Warn if the series' restore makes an anonymous volume that its service does not get by itself."""
     name = name_of(series)
     if not series.spec.anonymous_target or series.restore.volume != name or view.named(VOLUME, name):
@@ -31,10 +36,23 @@ def unmounted_warnings(view: View, series: BackupSeries) -> list[str]:
     origin = origin_of(view, series)
     if not origin.heir:
         return [f"No task gets the restored volume by itself; mount it by its name at {origin.target}."]
-    if view.named(SERVICE, origin.service):
+    if view.named(SERVICE, origin.service) and not stops_service:
         command = f"swarm-cli service update --force {origin.service}"
         return [f"Only a new task gets the restored volume; run '{command}' afterwards."]
     return []
+
+
+def inner_volume_warnings(view: View, series: BackupSeries, restored: Collection[str]) -> Iterator[str]:
+    """Tell what becomes of the anonymous volumes inside the restored data that are not restored themselves."""
+    restore = series.restore
+    for volume in inner_volumes(view, view.named(VOLUME, restore.volume) or Volume()):
+        if name_of(volume) in restored or copy_on(volume, restore.source_node_id) is None:
+            continue
+        subject = f"The anonymous volume of {volume.anonymous.service} at {volume.anonymous.target}"
+        if not restore.loads:
+            yield f"{subject} is not restored: this backup of {restore.volume} does not have its files."
+        elif restore.is_isolated and is_made_by_load(view, volume, restore.source_node_id):
+            yield f"{subject} is lost too. The load makes a new one, with only what the dump has."
 
 
 def _fills(volume: Volume, origin: Volume.Anonymous, node_id: str) -> bool:

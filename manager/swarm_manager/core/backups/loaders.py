@@ -12,19 +12,24 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.node_backups_pb2 import TaskCommand
 from swarm_api.node_claims import machine_hostname
 from swarm_api.node_restores_pb2 import DumpLoader
-from swarm_api.objects_pb2 import Node, Service, Task
+from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.written_data import is_of_one_task, written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
+from swarm_api.states import is_standalone
+from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.backups.databases import recipe_env
-from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring
-from swarm_manager.core.data.copies import copy_on
+from swarm_manager.core.backups.inner_volumes import is_in_dump
+from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring, series_named
+from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
+from swarm_manager.core.orchestrate.hostnames import next_hostname
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
@@ -55,7 +60,8 @@ class Loader:
         """Return it with all that its node needs."""
         task = copy_of(self.task)
         task.id = task_id
-        return DumpLoader(task=task, needs=needs_of(view, task))
+        keeps_new_volumes = _keeps_new_volumes(view, view.services[task.service_id])
+        return DumpLoader(task=task, needs=needs_of(view, task), keeps_new_volumes=keeps_new_volumes)
 
 
 def nodes_stage(view: View) -> bool:
@@ -66,6 +72,27 @@ def nodes_stage(view: View) -> bool:
 def loads_live(restore: BackupRestore) -> bool:
     """Say whether a dump goes into the running task."""
     return restore.loads and not restore.is_isolated
+
+
+def restored_hostnames(series: BackupSeries) -> dict[str, str]:
+    """Return the host names under which the files of the series' restore were written."""
+    records = (record for record in series.records if record.snapshot_id == series.restore.snapshot_id)
+    return next((dict(record.hostnames) for record in records), {})
+
+
+def is_made_by_load(view: View, volume: Volume, node_id: str) -> bool:
+    """Say whether a load makes a new volume in place of this anonymous one, whose copy on that node is lost."""
+    service, copy = view.named(SERVICE, volume.anonymous.service), copy_on(volume, node_id)
+    if service is None or copy is None or not (_keeps_new_volumes(view, service) and is_in_dump(view, volume)):
+        return False
+    is_up = node_id in view.nodes and view.nodes[node_id].status.state == NODE_STATE_READY
+    is_lost = not is_up or copy.state in BLOCKED
+    return is_lost and not any(map(is_restoring, series_named(view, name_of(volume))))
+
+
+def _keeps_new_volumes(view: View, service: Service) -> bool:
+    """Say whether the next task gets what a node makes for a load. A leader of 0.4 would not record that."""
+    return cluster_version(view.cluster) >= Release(0, 5) and not is_job(service.spec) and not is_standalone(service)
 
 
 def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
@@ -110,11 +137,26 @@ def _task(view: View, service: Service, covered: Covered, node: Node) -> Task:
         task.restricted = True
         task.bind_roots.extend(bind_roots)
     of_slot = (volume for volume in kept_for(view, service) if volume.anonymous.slot == task.slot)
-    inherit(task, (volume for volume in of_slot if copy_on(volume, covered.copy.node_id) or copy_on(volume, node.id)))
+    source_id = covered.copy.node_id
+    near = (volume for volume in of_slot if copy_on(volume, source_id) or copy_on(volume, node.id))
+    inherit(
+        task, (volume for volume in near if volume == covered.volume or not is_made_by_load(view, volume, source_id))
+    )
+    if hostname := next_hostname(view, task, source_id, list(_restored_with(view, covered))):
+        task.spec.container.hostname = hostname
     del task.spec.networks[:]
     del task.spec.container.devices[:]  # a disk among them would be live data
     task.spec.container.hosts.extend(f"{name}:127.0.0.1" for name in sorted(_names(service)))
     return task
+
+
+def _restored_with(view: View, covered: Covered) -> Iterator[Copy]:
+    """Yield the host names that the files bring which are restored together with the dump."""
+    if covered.series is None or not is_restoring(covered.series):
+        return
+    for series in view.backup_series.values():
+        if series.restore.id == covered.series.restore.id:
+            yield Copy(hostnames=restored_hostnames(series), has_restored_hostnames=True)
 
 
 def _slot(service: Service, covered: Covered) -> int:

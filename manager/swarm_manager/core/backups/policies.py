@@ -19,6 +19,7 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
 from swarm_manager.core.backups.databases import with_recipe
 from swarm_manager.core.backups.doubts import mark_of
+from swarm_manager.core.backups.inner_volumes import outer_policy, takes_dumps
 from swarm_manager.core.backups.replicas import chosen_copy, shared_series
 from swarm_manager.core.data.claims import (
     Claim,
@@ -209,6 +210,8 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
         for backup in service.spec.backups
         if canonical(backup.path) == canonical(mount.target)
     ]
+    if not stated and (outer := outer_policy(view, volume)) is not None and not takes_dumps(outer):
+        stated = [(volume.anonymous.service, outer)]
     if stated:
         # Of services that disagree, the one that takes the most care decides.
         name, own = min(stated, key=lambda pair: (pair[1].disabled, not runs_commands(pair[1]), -pair[1].consistency))

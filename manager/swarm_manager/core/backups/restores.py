@@ -29,7 +29,7 @@ from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.anonymous import origin_of
 from swarm_manager.core.backups.doubts import has_lost_newer
-from swarm_manager.core.backups.loaders import loader_for, loads_live
+from swarm_manager.core.backups.loaders import is_made_by_load, loader_for, loads_live, restored_hostnames
 from swarm_manager.core.backups.moments import latest_whole
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
@@ -37,6 +37,7 @@ from swarm_manager.core.data.copies import Copy, copy_on, note_given_up, place_o
 from swarm_manager.core.data.folders import is_used_elsewhere
 from swarm_manager.core.data.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -150,6 +151,12 @@ def can_load_live(view: View, covered: Covered) -> bool:
     return not (is_stopped(service.spec) or is_scaled_to_zero(service.spec))
 
 
+def needs_no_restore(view: View, covered: Covered) -> bool:
+    """Say whether these lost data have no backup of their own, and come back with the dump of the mount around them."""
+    has_own_backup = covered.series is not None and has_backup(view, covered.series)
+    return not has_own_backup and is_made_by_load(view, covered.volume, covered.copy.node_id)
+
+
 def refuse_second(group: Sequence[Covered]) -> None:
     """Raise RestoreError if one of the copies is being restored."""
     for covered in group:
@@ -231,6 +238,10 @@ def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> V
     copy = next(copy for copy in changed.data if copy.node_id == restore.node_id)
     if is_own and old is None:
         copy.users.extend(series.spec.users)
+    if hostnames := restored_hostnames(series):
+        copy.hostnames.clear()
+        copy.hostnames.update(hostnames)
+        copy.has_restored_hostnames = True
     if loads_live(restore):
         copy.state = Copy.STATE_PLANNED
     return changed

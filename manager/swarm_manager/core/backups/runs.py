@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from swarm_api.backup_state_pb2 import BackupOutcome, BackupRecord, BackupRun, BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import MAX_KEPT
@@ -13,6 +13,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import is_folder
 
 from swarm_manager.core.backups.doubts import accept, follow_copy, has_other_data
+from swarm_manager.core.backups.inner_volumes import outer_data
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.replicas import is_refilled
 from swarm_manager.core.backups.retention import staying_ids
@@ -44,6 +45,8 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
         spec.node_id, spec.node_name = copy.node_id, place_of(view, copy)
     spec.users[:] = copy.users
     spec.anonymous_target = volume.anonymous.target
+    if view.named(SERVICE, volume.anonymous.service) is not None:
+        spec.outer_data = outer_data(view, volume)
     if covered.policy:
         spec.replicated = covered.policy.replicated
     if cluster_version(view.cluster) >= Release(0, 4) and copy.node_id:

@@ -15,7 +15,7 @@ from swarm_manager.core.backups.restore_places import (
     left_files,
     mounted_together,
 )
-from swarm_manager.core.backups.restores import Pick, begin, end, has_service_of_0_3, lacks_dump
+from swarm_manager.core.backups.restores import Pick, begin, end, has_service_of_0_3, lacks_dump, needs_no_restore
 from swarm_manager.core.backups.timing import next_time_s
 from swarm_manager.core.orchestrate.lost_copies import missed_since_ns
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
@@ -31,6 +31,7 @@ def due_restore(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int
     """Return the series of one restore that begins now, or that say why it cannot. `now_ns` is the cluster's clock."""
     lost = [covered for covered in copies if covered.service and view.node_is_gone(covered.copy.node_id)]
     asked = BackupRestore(id=fresh_id, started_s=now_s, is_automatic=True)
+    lost = [covered for covered in lost if not needs_no_restore(view, covered)]
     for group in mounted_together(lost):
         asking = list(filter(_asks, group))
         if not asking or not all(_is_due(view, covered, now_s, now_ns) for covered in asking):

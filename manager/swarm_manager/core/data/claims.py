@@ -33,7 +33,7 @@ def claim_of(task: Task) -> Claim:
 
 def claims_on(copy: Claimed) -> list[Claim]:
     """Return the claims, in the order in which they were made."""
-    return list(map(_parse, copy.users))
+    return list(map(parse_claim, copy.users))
 
 
 def has_claim(copy: Claimed, claim: Claim) -> bool:
@@ -48,7 +48,7 @@ def count_claims(volume: Volume) -> int:
 
 def maker_of(copy: Claimed) -> str:
     """Name the service that had the copy first; empty if none had it."""
-    return _parse(copy.users[0]).service if copy.users else ""
+    return parse_claim(copy.users[0]).service if copy.users else ""
 
 
 def services_of(copy: Claimed) -> list[str]:
@@ -79,6 +79,7 @@ def drop_claims(volume: Volume, copy: Volume.NodeData, is_dropped: Callable[[Cla
         volume.data.remove(copy)
 
 
-def _parse(user: str) -> Claim:
+def parse_claim(user: str) -> Claim:
+    """Return the claim that the state keeps in this form."""
     service, _, slot = user.partition("/")
     return Claim(service, int(slot) if slot.isdecimal() else None)

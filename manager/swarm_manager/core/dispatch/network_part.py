@@ -159,7 +159,9 @@ def is_unproven_member(task: Task) -> bool:
 
 
 def default_hostname(task: Task) -> str:
-    """Return the host name that Docker gave a started container without one: the beginning of its id."""
+    """Return the host name of a task whose spec has none: its slot's, or once it has started that which Docker gave."""
+    if task.hostname:
+        return task.hostname
     if task.spec.container.hostname or not has_started(task):
         return ""
     short_id = _SHORT_ID.match(task.status.container.container_id)

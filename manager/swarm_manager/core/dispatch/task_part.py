@@ -77,6 +77,8 @@ def as_sent(task: Task, hostname: str = "") -> Task:
     sent.ClearField("meta")
     sent.ClearField("proof")
     sent.node_hostname = hostname
+    if task.hostname:  # where nodes of every release look for it
+        sent.spec.container.hostname = task.hostname
     return sent
 
 

@@ -11,14 +11,17 @@ Theory of operation
     away.  That successor is replaced, unless it has data too.  Then its own count, and the others are only recorded.
 """
 
-from swarm_api.kinds import TASK, VOLUME
+from collections.abc import Iterable
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import TASK, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import AnonymousVolume, Task, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.modes import is_job
-from swarm_api.states import is_wanted
+from swarm_api.states import is_standalone, is_wanted
 
 from swarm_manager.core.data.claims import (
     add_claim,
@@ -30,6 +33,7 @@ from swarm_manager.core.orchestrate.late_writes import precedence, replace_succe
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, slot_key
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
 
 MAX_VOLUMES = 32  # of one task: a node must not be able to fill the state
 _MAX_TARGET_LENGTH = 4096
@@ -53,11 +57,38 @@ def newly_written(task: Task) -> list[AnonymousVolume]:
         return []
     container = task.spec.container
     room = MAX_VOLUMES - sum(mount.inherited for mount in container.mounts)
-    written = (found for found in reported if found.has_data and _is_well_formed(found))
+    written = (found for found in reported if found.has_data and is_well_formed(found))
     return [found for found in written if mount_over(container, found.target) is None][: max(room, 0)]
 
 
-def _is_well_formed(found: AnonymousVolume) -> bool:
+def with_restored_volumes(txn: PlanningTransaction, waiting: Iterable[Task]) -> list[Task]:
+    """Return the tasks that wait for a node, each with the volumes that a restore has given its slot meanwhile."""
+    reconcilers: dict[str, ServiceReconciler] = {}
+    current = []
+    for task in waiting:
+        service = txn.services.get(task.service_id)
+        if service is not None and heir_key(service) in txn.volumes_by_heir and not is_standalone(service):
+            if service.id not in reconcilers:
+                reconcilers[service.id] = ServiceReconciler(txn, service)
+            for volume in reconcilers[service.id].anonymous_volumes.get(slot_key(task), {}).values():
+                _hand_on(txn, txn.tasks[task.id], volume)
+        current.append(txn.tasks[task.id])
+    return current
+
+
+def _hand_on(txn: PlanningTransaction, task: Task, volume: Volume) -> None:
+    former = mount_over(task.spec.container, volume.anonymous.target)
+    if former is not None and (not former.inherited or former.source == name_of(volume)):
+        return
+    changed = copy_of(task)
+    if former is not None:
+        changed.spec.container.mounts.remove(former)
+    inherit(changed, [volume])
+    txn.put(TASK.number, changed)
+
+
+def is_well_formed(found: AnonymousVolume) -> bool:
+    """Say whether a node's report may be recorded."""
     is_path = len(found.target) <= _MAX_TARGET_LENGTH and found.target == canonical(found.target)
     return is_path and bool(ENGINE_GIVEN_NAME.fullmatch(found.name))
 
@@ -67,7 +98,7 @@ def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: 
     known = txn.named(VOLUME, found.name)
     if known is not None and (known.anonymous.task_id, known.anonymous.target) != (task.id, found.target):
         return  # a node cannot claim the volume of another task
-    volume = _new_record(txn, task, found) if known is None else copy_of(known)
+    volume = new_record(txn, task, found, next(txn.fresh_ids), txn.now) if known is None else copy_of(known)
     if reconciler is not None:
         _choose_heir(reconciler, task, volume)
     txn.put(VOLUME.number, volume)
@@ -82,21 +113,22 @@ def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: 
         reconciler.slot(slot_key(task)).tasks[task.id] = with_mount
 
 
-def _new_record(txn: PlanningTransaction, task: Task, found: AnonymousVolume) -> Volume:
+def new_record(view: View, task: Task, found: AnonymousVolume, fresh_id: str, now: Timestamp) -> Volume:
+    """Return the record of a volume that the task has written, which no slot inherits yet."""
     service = task.service_annotations
     origin = Volume.Anonymous(service=service.name, slot=task.slot, target=found.target, task_id=task.id)
-    volume = Volume(id=next(txn.fresh_ids), anonymous=origin)
-    volume.meta.created_at.CopyFrom(txn.now)
+    volume = Volume(id=fresh_id, anonymous=origin)
+    volume.meta.created_at.CopyFrom(now)
     volume.spec.annotations.name = found.name
     for mount in task.spec.container.mounts:
         if canonical(mount.target) == found.target:
             volume.spec.annotations.labels.update(mount.volume_labels)
     if STACK_LABEL in service.labels:
         volume.spec.annotations.labels[STACK_LABEL] = service.labels[STACK_LABEL]
-    copy = volume.data.add(node_id=task.node_id, state=Copy.STATE_PRESENT, created_at=txn.now)
+    copy = volume.data.add(node_id=task.node_id, state=Copy.STATE_PRESENT, created_at=now)
     add_claim(copy, claim_of(task))
-    if task.node_id in txn.nodes:
-        copy.node_name = txn.nodes[task.node_id].description.hostname
+    if task.node_id in view.nodes:
+        copy.node_name = view.nodes[task.node_id].description.hostname
     return volume
 
 

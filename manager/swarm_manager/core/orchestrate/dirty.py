@@ -45,6 +45,7 @@ from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
+from swarm_manager.core.orchestrate.hostnames import has_unrecorded_hostname
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.routes.own_router import routing_ports
@@ -180,7 +181,7 @@ def _only_starts(event: Event, view: View) -> bool:
         return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False
-    if newly_written(new) or has_unjudged_writes(new) or is_standalone(new):
+    if newly_written(new) or has_unjudged_writes(new) or is_standalone(new) or has_unrecorded_hostname(view, new):
         return False
     if new.status.state < TASK_STATE_STARTING:
         may_await_data = new.desired_state == TASK_STATE_READY and bool(new.spec.container.mounts)

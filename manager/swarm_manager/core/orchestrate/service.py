@@ -24,6 +24,7 @@ from swarm_manager.core.orchestrate.claims import adopt_folders, record_claims, 
 from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
+from swarm_manager.core.orchestrate.hostnames import record_hostnames
 from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
 from swarm_manager.core.orchestrate.proofs import judge_proofs, withhold_traffic
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
@@ -41,6 +42,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
     keep_anonymous_volumes(txn, service_id)
     record_claims(txn, service_id)
+    record_hostnames(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
         adopt_folders(txn, service)

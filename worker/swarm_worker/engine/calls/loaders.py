@@ -3,6 +3,9 @@
 import asyncio
 from typing import NamedTuple
 
+from swarm_api.images.image_names import engine_name, local_name
+from swarm_api.specs_pb2 import ContainerSpec
+
 from swarm_worker.core.events import Container
 from swarm_worker.engine import parse, spec
 from swarm_worker.engine.http import EngineHttp
@@ -16,6 +19,12 @@ class Details(NamedTuple):
     container: Container
     user: str
     exposes_ports: bool
+
+
+async def declared_volumes(engine: EngineHttp, container: ContainerSpec) -> list[str]:
+    """Return the paths of the `VOLUME`s of the container's image."""
+    image = await engine.get(f"/images/{engine_name(local_name(container))}/json")
+    return list((image.get("Config") or {}).get("Volumes") or ())
 
 
 async def create(engine: EngineHttp, name: str, order: CreateOrder) -> None:
