@@ -177,3 +177,26 @@ def test_a_canary_is_tried_taken_back_and_promoted(swarm: Swarm) -> None:
     assert variables(swarm, "tried") == ["V=3"] * 5
     assert service(swarm, "tried")["update_status"]["state"] == "completed"
     swarm.cli("service", "rm", "tried")
+
+
+def test_a_first_import_outlasts_its_health_check(swarm: Swarm) -> None:
+    """As the images of databases do, it imports only into an empty volume. The import waits for the file /go."""
+    script = (
+        "if [ ! -e /data/rows ]; then echo 1 > /data/rows; until [ -e /go ]; do sleep 0.1; done; echo 2 >> /data/rows; "
+        "fi; touch /ready; exec sleep 1000"
+    )
+    health = ("--health-cmd", "test -e /ready", "--health-interval", "200ms", "--health-retries", "1")
+    flags = ("--detach", "--init", "--name", "importer", "--mount", "source=rows,target=/data", *health)
+    swarm.cli("service", "create", *flags, *SH, script)
+
+    def status() -> Any:
+        return swarm.ask("service", "ps", "importer")["tasks"][0]["status"]
+
+    swarm.wait(lambda: status().get("unready"), "a failed health check", 60)
+    waited = swarm.cli("service", "update", "importer", "--timeout", "1", check=False)
+    assert waited.returncode == 1
+    assert "may be importing" in waited.stderr
+    swarm.cli("exec", "importer.1", "touch", "/go")
+    swarm.wait(lambda: status()["state"] == "running", "a passed health check", 60)
+    assert swarm.cli("exec", "importer.1", "cat", "/data/rows").stdout.split() == ["1", "2"]
+    swarm.cli("service", "rm", "importer")

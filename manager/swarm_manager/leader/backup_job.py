@@ -20,7 +20,13 @@ from swarm_api.text.durations import duration
 
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
 from swarm_manager.core.backups.doubts import note_doubts
-from swarm_manager.core.backups.moments import in_one_pause, job_id, keep_whole_moments, resting_tasks
+from swarm_manager.core.backups.moments import (
+    first_start_in_the_way,
+    in_one_pause,
+    job_id,
+    keep_whole_moments,
+    resting_tasks,
+)
 from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
@@ -91,7 +97,7 @@ class BackupJob:
     group: Sequence[BackupSeries]
     stopped: set[tuple[str, str]] = field(default_factory=set)  # the copies, by name and node, whose tasks must not run
     _records: dict[str, BackupRecord] = field(default_factory=dict)  # of what is stored so far, by the series' id
-    _blocked: Blocked | None = None
+    _blocked: Blocked | str | None = None
 
     def __post_init__(self) -> None:
         self._id = job_id(self.group[0])
@@ -201,7 +207,7 @@ class BackupJob:
             await commit(self.store, self.term, self._hold_tasks)
             if self._blocked is None:
                 break
-            if self._blocked.awaits_backup:
+            if isinstance(self._blocked, Blocked) and self._blocked.awaits_backup:
                 waiting_since = clock()
             elif clock() > waiting_since + _BUDGET_PATIENCE_S:
                 raise BackupError(f"{self._blocked}; run the backup again later, or have it ignore the budget.")
@@ -213,7 +219,7 @@ class BackupJob:
         group = self._uncancelled(view)
         tasks = resting_tasks(view, group)
         is_forced = any(series.run.ignores_budget for series in group)
-        self._blocked = None if is_forced else blocked(view, tasks)
+        self._blocked = None if is_forced else (first_start_in_the_way(view, group) or blocked(view, tasks))
         services = [] if self._blocked else charged(view, tasks)
         for service in services:
             changes.update(service)

@@ -142,7 +142,9 @@ class DumpLoads(BackupHooks):
         while (now := time.monotonic()) < began + _START_TIMEOUT_S:
             found = await loaders.inspect(self._engine, name)
             container = found.container
-            has_failed = container.health is Health.UNHEALTHY and not loading.task.spec.container.healthcheck.readiness
+            # The last attempt starts without data, so the server may be busy with its first import.
+            may_be_unhealthy = loading.has_failed_to_start or loading.task.spec.container.healthcheck.readiness
+            has_failed = container.health is Health.UNHEALTHY and not may_be_unhealthy
             if container.phase is not Phase.RUNNING or has_failed:
                 raise _not_started(loading, container)
             if found.exposes_ports and now < began + _LISTEN_TIMEOUT_S and not _listens(container.pid):
@@ -152,6 +154,8 @@ class DumpLoads(BackupHooks):
             ):
                 return container
             await asyncio.sleep(_POLL_INTERVAL_S)
+        if loading.has_failed_to_start and container.health is Health.UNHEALTHY:
+            raise _not_started(loading, container)
         raise RefusedError(f"Service {loading.service} did not get healthy within {_START_TIMEOUT_S} s.")
 
     async def _feed(self, loading: Loading, name: str) -> None:
