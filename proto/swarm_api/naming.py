@@ -24,6 +24,7 @@ TASK_NAME_LABEL = "swarm.task.name"
 JOB_LABEL = "swarm.task.job"
 STANDALONE_LABEL = "swarm.task.standalone"
 BINDS_LABEL = "swarm.task.binds"  # of a restricted task: the real paths of its writable binds by their targets, in JSON
+USUAL_FIRST_CHECK_LABEL = "swarm.task.usual-first-check"  # see `ContainerStatus.usual_first_check_ms`
 SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"

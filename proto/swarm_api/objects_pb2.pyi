@@ -790,6 +790,7 @@ class ContainerStatus(_message.Message):
     IMAGE_PORT_FIELD_NUMBER: _builtins.int
     SOCKETS_FIELD_NUMBER: _builtins.int
     WRITTEN_BINDS_FIELD_NUMBER: _builtins.int
+    USUAL_FIRST_CHECK_MS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -802,6 +803,8 @@ class ContainerStatus(_message.Message):
     """its processes are frozen"""
     exited: _builtins.bool
     """its process is gone or ends with its machine; the task counts as running until the engine says how it ended"""
+    usual_first_check_ms: _builtins.int
+    """Its health is checked early (`Task.ends_outage`). Otherwise the first check would have come so long after its start."""
     @_builtins.property
     def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
         """those that are kept if they get data"""
@@ -838,10 +841,11 @@ class ContainerStatus(_message.Message):
         image_port: Global___ImagePort | None = ...,
         sockets: Global___Sockets | None = ...,
         written_binds: _abc.Iterable[_builtins.str] | None = ...,
+        usual_first_check_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "written_binds", b"written_binds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1128,6 +1132,7 @@ class Task(_message.Message):
     FALLBACK_FIELD_NUMBER: _builtins.int
     FALLS_BACK_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
+    ENDS_OUTAGE_FIELD_NUMBER: _builtins.int
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
@@ -1162,6 +1167,8 @@ class Task(_message.Message):
     """it brings the earlier release back to its slot, after an update has failed there"""
     hostname: _builtins.str
     """Its container's, if its slot keeps that with its data; set when it is placed. Its node is sent it in the spec."""
+    ends_outage: _builtins.bool
+    """It updates the only slot of a service on its data. Its node hurries the stop before it, and its health check."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1261,11 +1268,12 @@ class Task(_message.Message):
         fallback: Global___Fallback | None = ...,
         falls_back: _builtins.bool = ...,
         hostname: _builtins.str = ...,
+        ends_outage: _builtins.bool = ...,
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

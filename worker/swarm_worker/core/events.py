@@ -61,6 +61,7 @@ class Container:
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
     is_check_interrupted: bool = field(default=False, compare=False)  # by a pause; `health` is then no result
+    usual_first_check_ms: int = 0  # see engine/early_checks.py
     image_id: str = field(default="", compare=False)
     runtime: str = field(default="", compare=False)
     exposed_ports: frozenset[int] = field(default=frozenset(), compare=False)  # of TCP, with those of its image

@@ -315,9 +315,15 @@ def _stop(record: TaskRecord, container: Container, context: NodeContext) -> Non
     may_get_requests = record.task.networks or uses_host_network(record.task.spec)
     if may_get_requests and not is_urgent and not record.task.run.stopped:
         record.stop = Stop.DRAINING
-        record.start_timer(DRAIN_S, after_other_nodes=True)
+        record.start_timer(_drain_s(record, context), after_other_nodes=True)
     else:
         send_stop_signal(record, container)
+
+
+def _drain_s(record: TaskRecord, context: NodeContext) -> float:
+    """Return the least time between its last traffic and its stop. For a service's only task, that is an outage."""
+    successors = (other.task for other in context.records.values() if other.task.replaces == record.task.id)
+    return 0.0 if any(task.ends_outage for task in successors) else DRAIN_S
 
 
 def send_stop_signal(record: TaskRecord, container: Container) -> None:

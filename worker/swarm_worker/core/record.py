@@ -201,6 +201,7 @@ class TaskRecord:
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed
             status.container.last_output = container.last_output
             status.container.paused = container.paused and self.running
+            status.container.usual_first_check_ms = container.usual_first_check_ms
             if container.health is Health.UNHEALTHY:
                 status.container.health = container.health_output
         if self.state == TaskState.TASK_STATE_RUNNING:

@@ -18,6 +18,7 @@ from swarm_worker.engine import ended_logs, in_place, parse, registry, spec
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
+from swarm_worker.engine.early_checks import with_early_checks
 from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.engine.images import DockerImages, id_start
 from swarm_worker.engine.log_settings import EngineLogSettings
@@ -207,6 +208,9 @@ class DockerRuntime:
         if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 body["Entrypoint"] = client.inspect_image(body["Image"])["Config"].get("Entrypoint")
+        if order.task.ends_outage:
+            with self._api.call(SHORT_TIMEOUT_S) as client:
+                body = with_early_checks(body, client.inspect_image(body["Image"])["Config"] or {}, version)
         return body
 
     def _partner(self, task: Task) -> str:

@@ -48,11 +48,17 @@ def container(inspected: Json) -> Container:
         started_at=_time(state.get("StartedAt") or ""),
         finished_at=_time(state.get("FinishedAt") or ""),
         is_check_interrupted=is_check_interrupted(inspected),
+        usual_first_check_ms=_usual_first_check_ms(config),
         image_id=inspected.get("Image") or "",
         runtime=(inspected.get("HostConfig") or {}).get("Runtime") or "",
         bridge=_bridge(inspected),
         exposed_ports=_exposed_ports(config),
     )
+
+
+def _usual_first_check_ms(config: Json) -> int:
+    text = (config.get("Labels") or {}).get(naming.USUAL_FIRST_CHECK_LABEL, "")
+    return int(text) if re.fullmatch(r"[0-9]{1,9}", text) else 0  # any image may set the label
 
 
 def _exposed_ports(config: Json) -> frozenset[int]:

@@ -11,6 +11,7 @@ from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, monitor_ns
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.update_failures import monitored_since_ns
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import awaits_proof, has_long_first_start, is_live, was_proven
 from swarm_manager.core.state.snapshot import View
@@ -54,7 +55,10 @@ def _never_worked(view: View, service: Service, now_ns: int) -> bool:
     def has_worked(task: Task) -> bool:
         if task.status.state == TASK_STATE_COMPLETE and not task.proof.required:
             return True
-        trial_ns = monitor_ns(service) if is_failure(task.status) else probation_ns(view, task, is_outdated)
+        if is_failure(task.status):
+            trial_ns = monitored_since_ns(task) - running_since_ns(task) + monitor_ns(service)
+        else:
+            trial_ns = probation_ns(view, task, is_outdated)
         return not is_job(service.spec) and was_proven(task) and _lifetime_ns(task, now_ns) >= trial_ns
 
     return not any(map(has_worked, tasks)) or is_crashing(view, service, now_ns)

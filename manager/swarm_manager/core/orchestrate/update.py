@@ -26,7 +26,8 @@ promoted.  They are still monitored: a replacement that fails then is a failure 
 
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
-from swarm_api.spec.written_data import describe_data, prevents_start_first
+from swarm_api.spec._first_start import works_on_local_data
+from swarm_api.spec.written_data import describe_data, prevents_start_first, written_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
@@ -64,11 +65,12 @@ from swarm_manager.core.orchestrate.update_failures import (
     fall_back,
     fallback_for,
     fallen_dependency,
+    monitored_since_ns,
 )
 from swarm_manager.core.orchestrate.update_slots import FAILURES, Side, UpdateSlots
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
-from swarm_manager.core.state.objects import copy_of, is_live, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.objects import copy_of, is_live, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 
@@ -227,6 +229,8 @@ class Update:
         successor = replace(reconciler, slot, task, order, is_update=is_update, turn=turn)
         if is_update and fallback is not None:
             successor.fallback.CopyFrom(fallback)
+        if successor.turn and len(self._slots.filled) == 1 and _continues_on_data(task, successor):
+            successor.ends_outage = True
 
     def _order(self, slot: Slot, *, is_update: bool) -> UpdateConfig.Order.ValueType:
         """Choose the order for one slot, and say in the update's status if it is not the configured one."""
@@ -370,7 +374,7 @@ class Update:
         if any(is_live(task) and not (is_proven(task) or is_overdue(task)) for task in updated):
             return
         started_ns = ns(self._status.started_at)
-        monitored = [proven_since_ns(task) for task in updated if created_ns(task) >= started_ns]
+        monitored = [monitored_since_ns(task) for task in updated if created_ns(task) >= started_ns]
         if monitored and self._reconciler.must_wait(max(monitored) + monitor_ns(self._reconciler.service)):
             return
         service, stable = self._reconciler.service, self._reconciler.stable
@@ -422,6 +426,15 @@ class Update:
                 is_live(task) and created_ns(task) < began_ns for task in txn.tasks_of_service(dependent.id).values()
             ):
                 ask_for_restart(txn, dependent, service.update_status.started_at)
+
+
+def _continues_on_data(old: Task, successor: Task) -> bool:
+    """Say whether the successor gets only data on which the old task works.
+
+    On new data many images first run a temporary server, which an early health check would take for the real one.
+    """
+    has_same_data = written_data(successor.spec) <= written_data(old.spec)
+    return is_proven(old) and has_same_data and works_on_local_data(old, old.status.container)
 
 
 def was_rolled_back(service: Service, since_version: int) -> bool:

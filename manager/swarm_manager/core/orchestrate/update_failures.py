@@ -19,7 +19,7 @@ from swarm_api.spec.templates import TemplateError, expand
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, UpdateConfig
 
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
@@ -38,7 +38,7 @@ from swarm_manager.core.state.objects import (
     was_proven,
 )
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.times import ns, seconds_ns
 
 
 def is_of_update(reconciler: ServiceReconciler, task: Task) -> bool:
@@ -58,7 +58,14 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
     if failed_ns < ns(reconciler.service.update_status.resumed_at):
         return False
-    return not was_proven(task) or failed_ns - proven_since_ns(task) <= monitor_ns(reconciler.service)
+    return not was_proven(task) or failed_ns - monitored_since_ns(task) <= monitor_ns(reconciler.service)
+
+
+def monitored_since_ns(task: Task) -> int:
+    """Return from when on `monitor` counts. Early health checks bring a task's traffic forward, but not that."""
+    proven_ns = proven_since_ns(task)
+    started_ns = next((ns(one.since) for one in task.status.states if one.state == TASK_STATE_STARTING), proven_ns)
+    return max(proven_ns, started_ns + seconds_ns(task.status.container.usual_first_check_ms / 1000))
 
 
 def error_of(task: Task) -> str:
