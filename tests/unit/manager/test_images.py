@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import id_bytes
+from swarm_api.images.notes import down_note_spec
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -20,7 +21,7 @@ from swarm_api.images_pb2 import (
     SpreadImageRequest,
 )
 from swarm_api.node_images_pb2 import FetchImageRequest
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import Config, Service, Task
 from swarm_api.transfers_pb2 import ReadTransferRequest, TransferSource
 from swarm_api.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -306,3 +307,12 @@ async def test_images_of_earlier_versions_are_kept() -> None:
         nodes.store.put(Service(id="s1", spec={"annotations": {"name": "web"}, "task": {"container": container}}))
     kept = await nodes.rpcs.ListKeptImages(ImageNames(names=["web:latest", "web:0", PINNED]))
     assert kept.names == ["web:latest", PINNED]
+
+
+async def test_the_image_of_a_service_that_is_down_is_awaited() -> None:
+    nodes, container = Nodes(), {"image": "web:1", "image_pin": f"web:1@{GOOD}"}
+    service = Service(spec={"annotations": {"name": "web"}, "task": {"container": container}})
+    nodes.store.put(Config(id="c1", spec=down_note_spec(service)))
+    answer = await nodes.rpcs.ListKeptImages(ImageNames(names=["web:0", PINNED, GOOD]))
+    assert set(answer.awaited) == {PINNED, GOOD}
+    assert not answer.names

@@ -1,6 +1,7 @@
 """A node removes only the images that the cluster brought to it."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
@@ -59,6 +60,19 @@ def test_the_image_of_a_stack_that_is_down_goes_last_and_only_for_room() -> None
     assert list(garbage(unused, 1, 100, [PINNED])) == [other]
     assert list(garbage(unused, 1e9, 10, [PINNED])) == [other]
     assert list(garbage(unused, 1e9, 0, [PINNED])) == [other, awaited]
+
+
+async def test_a_collection_spares_what_a_deploy_will_take(tmp_path: Path) -> None:
+    images = service_of(engine := MemoryEngine(), tmp_path)
+    for content, name in ((WEB, PINNED), (OTHER, "other:1")):
+        engine.put(content, name)
+        await images.adopt(name)
+
+    async def answer(wanted: set[str], names: list[str]) -> set[str]:
+        return wanted.intersection(names)
+
+    await collect(images.store, partial(answer, set()), -1, 2**40, partial(answer, {PINNED}))
+    assert list(engine.layers) == [WEB.id]
 
 
 async def test_a_node_tells_its_own_pull_from_a_persons_tag(tmp_path: Path) -> None:
