@@ -994,6 +994,7 @@ class TaskStatus(_message.Message):
     DISCONNECTED_FIELD_NUMBER: _builtins.int
     ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
+    IMAGE_REFUSED_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -1015,6 +1016,8 @@ class TaskStatus(_message.Message):
     """it stops, or has ended, because of ON_DISCONNECT_STOP"""
     roll_call_ns: _builtins.int
     """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts, and by workers of 0.2."""
+    image_refused: _builtins.bool
+    """REJECTED: no node has its image, and its registry lacks it or wants a login"""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1058,13 +1061,19 @@ class TaskStatus(_message.Message):
         disconnected: _builtins.bool = ...,
         roll_call_ns: _builtins.int | None = ...,
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
+        image_refused: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "container", b"container", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_roll_call_ns", b"_roll_call_ns", "container", b"container", "image_refused", b"image_refused", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__image_refused: _TypeAlias = _typing.Literal["image_refused"]  # noqa: Y015
+    _WhichOneofArgType__image_refused: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused"]  # noqa: Y015
     _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_refused) -> _WhichOneofReturnType__image_refused | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__roll_call_ns) -> _WhichOneofReturnType__roll_call_ns | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
@@ -3353,6 +3362,7 @@ class Volume(_message.Message):
     DISPLACED_FIELD_NUMBER: _builtins.int
     STOPPED_FOR_FIELD_NUMBER: _builtins.int
     OF_CONTAINERS_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
@@ -3360,6 +3370,8 @@ class Volume(_message.Message):
     """It was given to a slot above its service's number of replicas, so the lowest slots may not be those with data."""
     of_containers: _builtins.bool
     """A folder that standalone containers have bound. It also holds the users whose binds would not make it."""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -3417,12 +3429,15 @@ class Volume(_message.Message):
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         of_containers: _builtins.bool = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
 

@@ -29,8 +29,8 @@ class Wait:
 def wait_for(session: Session, service_ids: Sequence[str], wait: Wait, *, created: Container[str] = ()) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
-    A timeout that the user did not choose leaves out the time that new tasks have to listen. The anonymous volumes
-    of the `created` services are named.
+    A timeout that the user did not choose leaves out the time that new tasks have to listen, and ends early if a
+    service cannot start. The anonymous volumes of the `created` services are named.
     """
     if wait.detach or not service_ids:
         return
@@ -43,6 +43,7 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait, *, create
             on_progress=shown.show,
             since_version=session.client.written_version,
             after_proofs=_has_default_timeout(),
+            until_dead_end=_has_default_timeout(),
         )
     for service in services:
         if service.paused:

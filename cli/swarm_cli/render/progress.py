@@ -3,6 +3,7 @@
 It goes to standard error; standard output has only the command's result.
 """
 
+import re
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -21,6 +22,7 @@ _BAR = 20
 _LONG_WAIT_S = 8.0  # without a line; an ordinary start and its monitor time take less
 _STEADY_S = 2.0  # a reason that lasts for less is only a step of a start
 _VERY_LONG_WAIT_S = 30.0  # then a reason that keeps changing is printed too
+_NUMBERS = re.compile(r"\d[\d.]*( ?[kKMG]?i?B)?")
 _CTRL_C = "^C"  # what the terminal adds to the last line; in a full line it would shift what is redrawn
 
 
@@ -67,7 +69,7 @@ class _Lines(_Silent):
 
 
 class _ServiceLog:
-    """The lines about one service. None is printed twice, also if its tasks crash in a loop."""
+    """The lines about one service. Each reason is printed once, also if its tasks crash in a loop."""
 
     def __init__(self, now: float) -> None:
         self._printed: set[str] = set()
@@ -86,13 +88,20 @@ class _ServiceLog:
             self._most_running = service.running
             self._print(f"{service.name}: {service.count}", now)
         elif now - self._printed_at >= patience_s and not service.is_settling:
-            self._print(str(service), now)
+            self._print(str(service), now, _gist(service))
 
-    def _print(self, line: str, now: float) -> None:
-        if line not in self._printed:
-            self._printed.add(line)
+    def _print(self, line: str, now: float, gist: str = "") -> None:
+        if (gist or line) not in self._printed:
+            self._printed.add(gist or line)
             self._printed_at = now
             echo(line, err=True)
+
+
+def _gist(service: Convergence) -> str:
+    """Return what a reason shares with its repetitions, which differ in steps of a restart, in bytes or in times."""
+    if service.latest_failure and service.latest_failure in service.waiting_for:
+        return _NUMBERS.sub("", service.latest_failure)
+    return _NUMBERS.sub("", service.waiting_for)
 
 
 class _Live(_Silent):

@@ -11,6 +11,7 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
+from swarm_manager.core.orchestrate.dead_ends import is_at_dead_end, latest_failure
 from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes, overdue_notes, pruned_notes
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.retiring import has_removals_due
@@ -70,6 +71,9 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             judge_rename(view, service, found, now_ns)
             judge_write(view, service, version, found)
             _add_advice(view, service, found, now_ns)
+            if found.verdict == found.VERDICT_WAITING and (failure := latest_failure(view, service)):
+                found.latest_failure = failure
+                found.dead_end = is_at_dead_end(view, service, since)
             if found.verdict == found.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, stable_ns):
                 found.verdict, found.reason = found.VERDICT_WAITING, "what it replaces is about to be removed"
             if found.log_task_id and not is_visible(view.tasks[found.log_task_id]):

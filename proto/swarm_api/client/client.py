@@ -542,6 +542,7 @@ class Client:
         on_progress: "Callable[[list[Convergence]], None] | None" = None,
         since_version: int = 0,
         after_proofs: bool = False,
+        until_dead_end: bool = False,
     ) -> "list[Convergence]":
         """Wait until the services (objects, ids or names) have converged, with tasks that ran for `stable_s` seconds.
 
@@ -551,7 +552,8 @@ class Client:
         for: their service is returned with `paused` set and `done` false.
 
         `since_version` is the version of the write to judge; by default it is each service's latest write.  With
-        `after_proofs`, the limited time that the manager gives new tasks to listen is added to `timeout_s`.
+        `after_proofs`, the limited time that the manager gives new tasks to listen is added to `timeout_s`.  With
+        `until_dead_end`, NotConvergedError comes as soon as an image is refused, or a program crashes at every start.
         """
         from swarm_api.client.waiting import follow, past_reported_rollbacks, until_converged
 
@@ -566,7 +568,9 @@ class Client:
         limit_s = math.inf if timeout_s is None else timeout_s
         answers = follow(self.connection, ids, limit_s, stable_s, since_version)
         answers = past_reported_rollbacks(answers, self._reported_rollbacks, may_skip=not since_version)
-        return until_converged(answers, ids, limit_s, on_progress, after_proofs=after_proofs)
+        return until_converged(
+            answers, ids, limit_s, on_progress, after_proofs=after_proofs, until_dead_end=until_dead_end
+        )
 
     def wait_stopped(
         self, service_ids: Sequence[str], *, timeout_s: float | None = None, after_grace: bool = False

@@ -35,6 +35,8 @@ class Convergence:
     verdict: int = 0  #: a `ServiceProgress.Verdict`; 0 in a cluster of version 0.2
     anonymous_targets: tuple[str, ...] = ()  #: paths of new anonymous volumes, which are kept once they have data
     way_back: str = ""  #: how to undo the deploy that it waits in; empty if there is none
+    latest_failure: str = ""  #: while it waits: what went wrong with its latest task that failed
+    dead_end: bool = False  #: its image is refused, or it crashes at every start; it keeps trying
 
     @property
     def count(self) -> str:
@@ -96,6 +98,7 @@ def until_converged(
     on_progress: Callable[[list[Convergence]], None] | None,
     *,
     after_proofs: bool = False,
+    until_dead_end: bool = False,
 ) -> list[Convergence]:
     """Read answers until the services have converged; see `Client.wait_converged`."""
     now = time.monotonic()
@@ -111,6 +114,8 @@ def until_converged(
                 on_progress(services)
             if all(service.done or service.verdict == ServiceProgress.VERDICT_PAUSED for service in services):
                 return services
+            if until_dead_end and any(service.dead_end for service in services):
+                raise _cannot_start([service for service in services if service.dead_end])
             if now >= deadline:
                 raise timed_out(services, timeout_s)
 
@@ -154,6 +159,15 @@ def timed_out(services: Sequence[Convergence], timeout_s: float) -> NotConverged
     return NotConvergedError(
         f"Not converged within {timeout_s:g} s (it continues in the background): {missing}.{way_back}"
     )
+
+
+def _cannot_start(services: Sequence[Convergence]) -> NotConvergedError:
+    names_by_cause: dict[str, list[str]] = {}
+    for service in services:
+        names_by_cause.setdefault(service.latest_failure.rstrip("."), []).append(service.name)
+    causes = " ".join(f"{', '.join(names)} cannot start: {cause}." for cause, names in names_by_cause.items())
+    way_back = next((f" You can {service.way_back}." for service in services if service.way_back), "")
+    return NotConvergedError(f"Service {causes} The cluster keeps trying in the background.{way_back}")
 
 
 def raise_failure(service: Service, progress: ServiceProgress) -> None:
@@ -225,4 +239,6 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         verdict=progress.verdict,
         anonymous_targets=tuple(progress.anonymous_targets),
         way_back=progress.way_back.cli,
+        latest_failure=progress.latest_failure,
+        dead_end=progress.dead_end,
     )

@@ -160,6 +160,7 @@ class StepRefused:
     task_id: str
     step: Step
     error: str
+    is_image_refused: bool = False
 
 
 @dataclass(frozen=True, slots=True)

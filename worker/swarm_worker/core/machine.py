@@ -257,6 +257,7 @@ class Machine:
             standalone.take_refusal(record, event.step, event.error)
             return self._plan([event.task_id])
         state = TaskState.TASK_STATE_REJECTED if event.step is Step.PREPARE else TaskState.TASK_STATE_FAILED
+        record.image_refused = event.is_image_refused
         record.advance(state, "refused by the engine", event.error)
         return self._plan([event.task_id])
 

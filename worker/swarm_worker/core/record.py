@@ -82,6 +82,7 @@ class TaskRecord:
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     written_binds: frozenset[str] = frozenset()  # their targets
     interrupted: bool = False  # it failed because its engine or machine stopped
+    image_refused: bool = False  # see `TaskStatus.image_refused`
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
@@ -192,6 +193,8 @@ class TaskRecord:
             status.container.written_binds.extend(sorted(self.written_binds))
         status.interrupted = self.interrupted
         status.disconnected = self.disconnected
+        if self.image_refused:
+            status.image_refused = True
         if self.unlisted_container_id:
             status.container.container_id = self.unlisted_container_id
         if self.state in (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING):

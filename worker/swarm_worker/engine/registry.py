@@ -29,6 +29,7 @@ from swarm_worker.engine.node_login import node_login
 from swarm_worker.tasks.runtime import (
     PROGRESS_INTERVAL_S,
     EngineError,
+    ImageRefusedError,
     NotFoundError,
     RefusedError,
     UnavailableError,
@@ -42,6 +43,7 @@ _LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization f
 # These may also come from a quota or a proxy. A file's "permission denied" is none of them.
 _DENIAL = re.compile(r"(^|: )(denied|forbidden)\b|insufficient_scope|\b403 forbidden|\b(http|status|code):? 403\b")
 _RATE_LIMIT = re.compile(r"\btoomanyrequests:|too many requests|\b(http|status|code):? 429\b")
+_ABSENCE = re.compile(r"manifest unknown|name unknown|: not found$|no matching manifest|no such host")
 
 T = TypeVar("T")
 Auth = dict[str, str]  # empty: no login
@@ -119,7 +121,7 @@ def _ask_in_turn(
     *,
     may_use_node_login: bool = True,
 ) -> T:
-    name, reasons = parse_image(image), []
+    name, reasons, is_final = parse_image(image), [], True
     for source in sources or [RegistrySource(host=name.registry)]:
         with reachable(source) as host:
             auth, login_problem = auth_of(source, host) or {}, ""
@@ -133,9 +135,17 @@ def _ask_in_turn(
             except UnavailableError:
                 api.negotiate()  # raises if it is the engine that is silent
                 reasons.append(f"{source.host}: it does not answer")
+                is_final = False
             except EngineError as error:
                 reasons.append(_reason(source, words_of(error, source, host)) + login_problem)
-    raise RefusedError("; ".join(reasons))
+                is_final &= _is_final(str(error).lower())
+    raise (ImageRefusedError if is_final else RefusedError)("; ".join(reasons))
+
+
+def _is_final(text: str) -> bool:
+    """Say whether asking again would get the same answer, until someone logs in, pushes or corrects the name."""
+    is_about_login = any(words in text for words in _LOGIN_REFUSALS)
+    return (is_about_login or bool(_DENIAL.search(text) or _ABSENCE.search(text))) and not _RATE_LIMIT.search(text)
 
 
 def words_of(error: EngineError, source: RegistrySource, host: str) -> str:

@@ -40,6 +40,7 @@ from swarm_worker.tasks.runtime import (
     CreateOrder,
     EngineError,
     ImageMissingError,
+    ImageRefusedError,
     NotFoundError,
     RefusedError,
     Runtime,
@@ -248,7 +249,7 @@ class TaskExecutor:
         async def pull() -> None:
             if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
                 shown = spec.image if image == local_name(spec) else image
-                raise RefusedError(f"image {shown} is not on this node, and its pull policy is never")
+                raise ImageRefusedError(f"image {shown} is not on this node, and its pull policy is never")
             await self._pull(waiting, image)
 
         def progress(text: str) -> None:
@@ -379,7 +380,7 @@ class TaskExecutor:
         except EngineError as error:
             is_here = await self._run_in(self._starts, self._runtime.has_image, image)  # with the policy `always`
             reason = f"image {image} {'' if is_here else 'is not on this node and '}could not be pulled: {error}"
-            raise RefusedError(reason) from error
+            raise (ImageRefusedError if isinstance(error, ImageRefusedError) else RefusedError)(reason) from error
         for task_id in task_ids:
             self._post(PullAdvanced(task_id, is_complete=True))
 
@@ -425,7 +426,7 @@ async def _outcome(task_id: str, step: Step, work: Awaitable[Container | DataFou
     except UnavailableError as error:
         return StepDeferred(task_id, step, str(error))
     except EngineError as error:
-        return StepRefused(task_id, step, str(error))
+        return StepRefused(task_id, step, str(error), is_image_refused=isinstance(error, ImageRefusedError))
     except OSError as error:
         return StepRefused(task_id, step, f"the node failed: {error}")
     return result if isinstance(result, DataFound) else StepDone(task_id, step, result)

@@ -63,6 +63,10 @@ class RefusedError(EngineError):
     """The engine refuses, and would refuse again."""
 
 
+class ImageRefusedError(RefusedError):
+    """The image's registry has answered that it lacks the image, or wants another login; or it may not be asked."""
+
+
 class ImageMissingError(EngineError):
     """The image is not on this node."""
 
