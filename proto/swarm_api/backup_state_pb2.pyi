@@ -137,6 +137,7 @@ class BackupSeriesSpec(_message.Message):
     ANONYMOUS_TARGET_FIELD_NUMBER: _builtins.int
     REPLICATED_FIELD_NUMBER: _builtins.int
     OUTER_DATA_FIELD_NUMBER: _builtins.int
+    SHOWN_NAME_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """has the copy"""
     node_name: _builtins.str
@@ -151,6 +152,8 @@ class BackupSeriesSpec(_message.Message):
     """it stands for all copies; see BackupPolicy.replicated"""
     outer_data: _builtins.str
     """of an anonymous volume: the volume or folder in whose mount it lies, with templates"""
+    shown_name: _builtins.str
+    """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations:
         """the volume's name and labels, or the folder's path; replicas' series share a name"""
@@ -171,12 +174,15 @@ class BackupSeriesSpec(_message.Message):
         anonymous_target: _builtins.str = ...,
         replicated: _builtins.bool = ...,
         outer_data: _builtins.str = ...,
+        shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "annotations", b"annotations", "shown_name", b"shown_name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "outer_data", b"outer_data", "owner", b"owner", "replicated", b"replicated", "repository", b"repository", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "annotations", b"annotations", "anonymous_target", b"anonymous_target", "node_id", b"node_id", "node_name", b"node_name", "outer_data", b"outer_data", "owner", b"owner", "replicated", b"replicated", "repository", b"repository", "shown_name", b"shown_name", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
+    _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___BackupSeriesSpec: _TypeAlias = BackupSeriesSpec  # noqa: Y015
 

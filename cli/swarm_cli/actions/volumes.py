@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from swarm_api.client.client import Client
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.client.resources import make_filter
-from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 
@@ -14,7 +13,7 @@ from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
 from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, warn
-from swarm_cli.render.volumes import move_text, volume_users
+from swarm_cli.render.volumes import move_text, shown_name, volume_users
 from swarm_cli.session import Session
 
 _POLL_INTERVAL_S = 0.1
@@ -60,7 +59,7 @@ def follow_move(client: Client, names: Sequence[str], move_id: str, timeout_s: f
             for volume in () if quiet else volumes:
                 if shown.get(volume.id) != (text := move_text(volume.move)):
                     shown[volume.id] = text
-                    echo(f"{name_of(volume)}: {text}", err=True)
+                    echo(f"{shown_name(volume)}: {text}", err=True)
         elif not any(map(_has_leftover, volumes)):
             break
         elif time.monotonic() - moving_at > _LEFTOVER_TIMEOUT_S:

@@ -2,7 +2,7 @@
 
 from swarm_cli.render.output import echo
 from swarm_cli.render.template import print_with, scope_of
-from swarm_cli.render.text import Table, cell_text
+from swarm_cli.render.text import Cell, Table, cell_text
 
 _MARKS = (" *", " \\_ ")  # of this machine's node, of the current context, of a task that was replaced
 
@@ -11,7 +11,7 @@ def print_names(table: Table) -> None:
     """Print for each row what commands take: the whole id where the first column is an id, else its name."""
     for row, source in zip(table.rows, table.sources, strict=True):
         whole_id = getattr(source, "id", "") if table.columns[0].title == "ID" else ""
-        echo(whole_id or _plain(cell_text(row[0])))
+        echo(whole_id or _plain(row[0]))
 
 
 def print_rows(table: Table, template: str) -> None:
@@ -19,14 +19,15 @@ def print_rows(table: Table, template: str) -> None:
     titles = [column.title for column in table.columns]
     scopes = []
     for row, source in zip(table.rows, table.sources, strict=True):
-        cells = dict(zip(titles, (_plain(cell_text(cell)) for cell in row), strict=True))
+        cells = dict(zip(titles, (_plain(cell) for cell in row), strict=True))
         if whole_id := getattr(source, "id", ""):
             cells["ID"] = whole_id
         scopes.append(scope_of(source, cells))
     print_with(template, scopes)
 
 
-def _plain(text: str) -> str:
+def _plain(cell: str | Cell) -> str:
+    text = cell_text(cell.for_scripts if isinstance(cell, Cell) and cell.for_scripts else cell)
     for mark in _MARKS:
         text = text.removeprefix(mark).removesuffix(mark)
     return text

@@ -48,7 +48,7 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
         changed = ", ".join(map(key_of, change.changed.split(", "))) if is_service else change.changed
         if change.deferred:
             action, changed = Cell("Removing", "yellow"), "it runs until the new release can take over"
-        table.add(action, label(ObjectKind, change.kind), change.name, changed)
+        table.add(action, label(ObjectKind, change.kind), change.shown_name or change.name, changed)
     return table
 
 

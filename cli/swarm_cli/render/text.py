@@ -34,6 +34,7 @@ class Cell:
 
     text: str
     style: str = ""
+    for_scripts: str = ""  #: what `--quiet` and templates print instead
 
 
 @dataclass(slots=True)

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backups_pb2 import BackupStatus
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Node, Volume, VolumeMove
@@ -11,7 +12,7 @@ from swarm_api.states import has_left, is_moving
 from swarm_api.types_pb2 import NODE_STATE_DOWN
 from swarm_api.volumes_pb2 import VolumeSize
 
-from swarm_cli.render.text import Column, Table
+from swarm_cli.render.text import Cell, Column, Table
 from swarm_cli.render.units import ago, size
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
@@ -19,6 +20,16 @@ _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))
 _RUN_SUFFIX = re.compile(r"_run_[0-9a-f]{6}$")
 _STATES = {Volume.NodeData.STATE_MISSING: "missing", Volume.NodeData.STATE_OCCUPIED: "given-up copy"}
 _PHASES = {VolumeMove.PHASE_CHECKING: "checking both nodes", VolumeMove.PHASE_STOPPING: "stopping its tasks"}
+
+
+def shown_name(data: Volume | BackupSeries) -> str:
+    """Return the name for people: of an anonymous volume its service and path."""
+    return (data.shown_name if isinstance(data, Volume) else data.spec.shown_name) or name_of(data)
+
+
+def name_cell(data: Volume | BackupSeries) -> Cell:
+    """Return that name for a table. Scripts get the engine's."""
+    return Cell(shown_name(data), for_scripts=name_of(data))
 
 
 def absences(nodes: Iterable[Node]) -> dict[str, str]:
@@ -50,7 +61,13 @@ def volume_table(
             is_in_use = bool(one.anonymous.heir) if services is None else one.id in services
             users += f" at {one.anonymous.target}{'' if is_in_use else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
-        cells = [name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at)]
+        cells: list[str | Cell] = [
+            name_cell(one),
+            _places(one, nodes, absent or {}),
+            users,
+            driver,
+            ago(one.meta.created_at),
+        ]
         if backups:
             copies = (copy for copy in one.data if copy.state != copy.STATE_OCCUPIED)
             cells.append(_last_backup([statuses.get((name_of(one), copy.node_id), BackupStatus()) for copy in copies]))
@@ -76,7 +93,12 @@ def size_table(sizes: Sequence[VolumeSize], nodes: Mapping[str, str]) -> Table:
     table = Table(_SIZE_COLUMNS)
     for one in sizes:
         text = f"unknown: {one.error}" if one.error else size(one.size_bytes)
-        table.add(one.volume, nodes.get(one.node_id, one.node_id), text, of=one)
+        table.add(
+            Cell(one.shown_name or one.volume, for_scripts=one.volume),
+            nodes.get(one.node_id, one.node_id),
+            text,
+            of=one,
+        )
     return table
 
 

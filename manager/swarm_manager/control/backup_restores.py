@@ -17,7 +17,6 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.ids import ID_LENGTH, new_id
 from swarm_api.kinds import BACKUP_TARGET, NODE, VOLUME, name_of, permission_noun
 from swarm_api.objects_pb2 import Volume
-from swarm_api.spec.host_paths import data_name
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
@@ -57,12 +56,13 @@ from swarm_manager.core.backups.restores import (
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.data.copies import Copy, place_of
+from swarm_manager.core.data.shown_names import backup_name
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundError, RefusedError
-from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.authorization import grants, sees_volumes
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
@@ -109,7 +109,8 @@ class BackupRestoresRpcs(ServicerBase):
         """Ask the leader's loop for test restores."""
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> TestBackupsResponse:
-            reply, names = TestBackupsResponse(), set(map(data_name, request.volumes))
+            reply = TestBackupsResponse()
+            names = {backup_name(view, text, sees_volumes(view)) for text in request.volumes}
             chosen = [series for series in filter(sees(view), view.backup_series.values()) if has_backup(view, series)]
             if missing := names - set(map(name_of, chosen)):
                 raise NotFoundError(f"There is no backup of {min(missing)[:200]!r}", _LIST_THEM)
@@ -132,6 +133,7 @@ class BackupRestoresRpcs(ServicerBase):
 
 def named_series(view: View, name: str, node: str, snapshot_id: str = "") -> BackupSeries:
     """Return the backups that the caller means by a volume or folder and, if needed, a node or a snapshot."""
+    name = backup_name(view, name, sees_volumes(view))
     named = [series for series in filter(sees(view), series_named(view, name)) if series.records]
     chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
     chosen = chosen or [series for series in named if node == former_name(view, series.spec.node_id)]

@@ -18,7 +18,6 @@ from swarm_api.backups_pb2 import (
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.spec.backups import MAX_KEPT, without_commands
-from swarm_api.spec.host_paths import data_name
 from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
 from swarm_api.types_pb2 import Remedy
 
@@ -45,13 +44,14 @@ from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.backups.unprotected import unprotected_data
 from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.cluster.stored_images import image_backups
+from swarm_manager.core.data.shown_names import backup_name, volume_name
 from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
-from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.authorization import grants, sees_volumes
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
@@ -65,7 +65,8 @@ class BackupsRpcs(ServicerBase):
 
     async def ListBackups(self, request: ListBackupsRequest) -> ListBackupsResponse:
         """Return the series that the caller may see. Commands are left out, as they may hold passwords."""
-        view, names, reply = await self._view(), set(map(data_name, request.volumes)), ListBackupsResponse()
+        view, reply = await self._view(), ListBackupsResponse()
+        names = {backup_name(view, text, sees_volumes(view)) for text in request.volumes}
         all_copies = covered_copies(view)
         chosen = [covered for covered in all_copies if not names or name_of(covered.volume) in names]
         reply.unprotected.extend(unprotected_data(view, chosen, grants(view)))
@@ -120,7 +121,8 @@ class BackupsRpcs(ServicerBase):
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> CancelBackupsResponse:
             reply = CancelBackupsResponse()
-            ids = {work_id for name in request.volumes for work_id in _work_named(view, data_name(name))}
+            names = (backup_name(view, text, sees_volumes(view)) for text in request.volumes)
+            ids = {work_id for name in names for work_id in _work_named(view, name)}
             for series in map(copy_of, sorted(view.backup_series.values(), key=name_of)):
                 if effects := cancel(series, ids, changes.wall_ns // SECOND_NS):
                     require(view, ["update"], VOLUME.noun, series.spec.owner)
@@ -145,7 +147,7 @@ class BackupsRpcs(ServicerBase):
 
 def _doubtful(view: View, request: AcceptBackupRequest) -> tuple[BackupSeries, BackupRecord]:
     found: list[tuple[BackupSeries, BackupRecord]] = []
-    for series in filter(sees(view), series_named(view, request.volume)):
+    for series in filter(sees(view), series_named(view, backup_name(view, request.volume, sees_volumes(view)))):
         if request.snapshot_id:
             found += [(series, record) for record in series.records if record.snapshot_id == request.snapshot_id]
         elif series.records:
@@ -181,7 +183,7 @@ def _ask_for_more(
     if is_rehearsal(view):
         raise RefusedError(REHEARSAL)
     reply, size_bytes = RunBackupsResponse(), 0
-    for group in _groups(view, set(map(data_name, request.volumes))):
+    for group in _groups(view, {volume_name(view, text, sees_volumes(view)) for text in request.volumes}):
         stored = [covered.series for covered in group if covered.series]
         if any(series.id in done for series in stored):
             continue

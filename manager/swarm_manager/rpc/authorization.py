@@ -21,7 +21,7 @@ from typing import Any
 from google.protobuf.message import Message
 from immutables import Map
 from swarm_api.images_pb2 import InspectImageRequest
-from swarm_api.kinds import KIND_OF_NOUN, USER
+from swarm_api.kinds import KIND_OF_NOUN, USER, VOLUME
 from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.security.identity import GUEST
 
@@ -31,9 +31,10 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.other_namespaces import is_limited, without_others
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
+from swarm_manager.core.data.shown_names import MaySee, has_shown_names, in_words, may_name_volumes, spell_out
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import DeniedError
+from swarm_manager.errors import DeniedError, ManagerError
 from swarm_manager.rpc.auth import Authenticator, Caller, Recheck, caller
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.servicers import Handlers
@@ -83,18 +84,42 @@ def guarded(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Hand
 def _guard(handler: Callable[[Any], Any], rule: Rule, store: Store) -> Callable[[Any], Any]:
     async def answer(request: Any) -> Message:
         await _check(rule, store, caller(), request)
-        return _as_shown(await handler(request), store.snapshot)
+        try:
+            return _as_shown(await handler(request), store.snapshot, rule)
+        except ManagerError as error:
+            _spell_out_error(error, store.snapshot)
+            raise
 
     async def stream(request: Any) -> AsyncIterator[Message]:
         await _check(rule, store, caller(), request)
-        async with aclosing(handler(request)) as messages:
-            async for message in messages:
-                yield _as_shown(message, store.snapshot)
+        try:
+            async with aclosing(handler(request)) as messages:
+                async for message in messages:
+                    yield _as_shown(message, store.snapshot, rule)
+        except ManagerError as error:
+            _spell_out_error(error, store.snapshot)
+            raise
 
     return stream if inspect.isasyncgenfunction(handler) else answer
 
 
-def _as_shown(answer: Message, view: View) -> Message:
+def sees_volumes(view: View) -> MaySee:
+    """Return a test for whether the caller may see the volumes of a service."""
+    return lambda service: grants(view).may("get", VOLUME.noun, service)
+
+
+def _spell_out_error(error: ManagerError, view: View) -> None:
+    if has_shown_names(view):
+        error.args = (in_words(view, str(error), sees_volumes(view)),)
+        if error.detail is not None:
+            spell_out(view, error.detail, sees_volumes(view))
+
+
+def _as_shown(answer: Message, view: View, rule: Rule) -> Message:
+    is_for_people = bool(rule.permission) and isinstance(answer, Message)
+    if is_for_people and may_name_volumes(answer.DESCRIPTOR) and has_shown_names(view):
+        answer = copy_of(answer)
+        spell_out(view, answer, sees_volumes(view))
     if caller().is_docker_view:
         answer = copy_of(answer)
         withhold(answer)

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
-from swarm_api.kinds import SERVICE, TASK, Kind, O, is_leaving
+from swarm_api.kinds import SERVICE, TASK, VOLUME, Kind, O, is_leaving
 from swarm_api.naming import node_name, stable_task_name, task_name
 from swarm_api.objects_pb2 import Node, Service, Stack, Task
 from swarm_api.spec.modes import mode_of
@@ -13,6 +13,7 @@ from swarm_api.states import is_wanted
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
+from swarm_manager.core.data.shown_names import volumes_called
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError
@@ -65,11 +66,14 @@ def search(view: View, kind: Kind[O], text: str, sees: Callable[[Any], bool]) ->
     """The object that `text` refers to, among those that the caller `sees`; BadRequestError when there are several.
 
     A task is also found by its name, such as `web.2`: of the slot's tasks, the one that should run, else the latest.
+    An anonymous volume is also found by its service and path, such as `web:/data`.
     """
     ids = [found for found in view.ids_matching(kind.number, text) if sees(view.get(kind.number, found))]
     if not ids and kind.number == TASK.number and (tasks := list(filter(sees, tasks_at(view, text)))):
         in_service = [task for task in tasks if outgoing_task(view, task) is None]
         ids = [max(in_service or tasks, key=lambda task: (is_wanted(task), task.meta.created_at.ToNanoseconds())).id]
+    if not ids and kind.number == VOLUME.number:
+        ids = [volume.id for volume in volumes_called(view, text) if sees(volume)]
     if len(ids) > 1:
         raise BadRequestError(f"{text!r} means {len(ids)} {kind.noun}s ({first_few(ids)}): use a complete id")
     return view.referred_to(kind, ids[0]) if ids else None

@@ -6,7 +6,6 @@ from typing import Any
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_restores_pb2 import PlannedRestore, RestoreBackupsRequest
-from swarm_api.kinds import name_of
 from swarm_api.text.sizes import size
 
 from swarm_cli.errors import CliError
@@ -14,6 +13,7 @@ from swarm_cli.flags.param_type import MOMENT
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.units import ago, minute
+from swarm_cli.render.volumes import shown_name
 from swarm_cli.session import current
 
 
@@ -72,21 +72,25 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     else:
         for planned, ended in restores.wait(started.restores, lambda step: echo(step, err=True)):
             if ended.phase == ended.PHASE_DONE:
-                echo(f"Restored {planned.volume} on {planned.node_name}.")
+                echo(f"Restored {_volume(planned)} on {planned.node_name}.")
                 remarks.extend(ended.warnings)
             else:
-                errors.append(f"The restore of {planned.volume} failed. {ended.message}")
+                errors.append(f"The restore of {_volume(planned)} failed. {ended.message}")
     for remark in dict.fromkeys(remarks):
         warn(remark)
     if errors:
         raise CliError("\n".join(errors))
 
 
+def _volume(planned: PlannedRestore) -> str:
+    return planned.shown_name or planned.volume
+
+
 def _describe(planned: PlannedRestore) -> str:
     record, taken = planned.record, Timestamp(seconds=planned.record.taken_s)
     kind, how = "dump" if record.is_dump else "backup", "replaces the data on" if planned.overwrites else "goes to"
     details = f"{ago(taken)}, {size(record.size_bytes)}"
-    return f"{planned.volume}: the {kind} of {minute(taken)} ({details}) {how} {planned.node_name}."
+    return f"{_volume(planned)}: the {kind} of {minute(taken)} ({details}) {how} {planned.node_name}."
 
 
 @click.command("test")
@@ -98,7 +102,7 @@ def verify(volumes: tuple[str, ...]) -> None:
     """
     errors = []
     for series in current().client.restores.test(volumes):
-        subject = f"Snapshot {series.test.snapshot_id} of {name_of(series)}"
+        subject = f"Snapshot {series.test.snapshot_id} of {shown_name(series)}"
         if series.test.error:
             errors.append(f"{subject} failed its test. {series.test.error}")
         else:

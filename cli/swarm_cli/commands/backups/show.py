@@ -16,6 +16,7 @@ from swarm_cli.flags.common import format_option, quiet_option, wide_option
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago, minute
+from swarm_cli.render.volumes import name_cell, shown_name
 from swarm_cli.session import current
 
 
@@ -28,18 +29,22 @@ def ls(volumes: tuple[str, ...]) -> None:
     """List what is backed up, or each backup of some volumes."""
     session = current()
     listed = session.client.backups.list(volumes)
-    if unknown := set(map(data_name, volumes)) - {name_of(status.series) for status in listed.backups}:
+    unknown = set(map(data_name, volumes)) - {name_of(status.series) for status in listed.backups}
+    for anonymous in [name for name in unknown if ":/" in name]:  # only the manager knows what it stands for
+        if session.client.backups.list([anonymous]).backups:
+            unknown.remove(anonymous)
+    if unknown:
         raise CliError(f"There are no backups of {min(unknown)!r}; 'swarm-cli backups ls' lists all.")
     session.show(list(listed.backups), partial(_records if volumes else _summary, listed))
     for status in listed.backups:
         if status.remedy.cli and session.format == "table":
-            warn(f"{name_of(status.series)} ({status.verdict.state}): {status.remedy.cli}.")
+            warn(f"{shown_name(status.series)} ({status.verdict.state}): {status.remedy.cli}.")
     for image in listed.images:
         if image.warning and session.format == "table" and not volumes:
             warn(image.warning)
     if session.format == "table":
         for copy in listed.unprotected:
-            echo(f"No backup of {copy.volume} on {copy.node_name}: {copy.verdict.state}.", err=True)
+            echo(f"No backup of {copy.shown_name or copy.volume} on {copy.node_name}: {copy.verdict.state}.", err=True)
 
 
 def _summary(listed: ListBackupsResponse) -> Table:
@@ -52,7 +57,7 @@ def _summary(listed: ListBackupsResponse) -> Table:
         series = status.series
         latest = status.last_good
         table.add(
-            name_of(series),
+            name_cell(series),
             series.spec.node_name,
             ago(Timestamp(seconds=latest.taken_s)) or "never",
             str(len(series.records)),
@@ -93,7 +98,7 @@ def _records(listed: ListBackupsResponse) -> Table:
     for status in listed.backups:
         for record in status.series.records:
             table.add(
-                name_of(status.series),
+                name_cell(status.series),
                 record.node_name,
                 Timestamp(seconds=record.taken_s).ToJsonString(),
                 record.snapshot_id,

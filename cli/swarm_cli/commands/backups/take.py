@@ -15,6 +15,7 @@ from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError
 from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.render.output import echo, warn
+from swarm_cli.render.volumes import shown_name
 from swarm_cli.session import current
 
 
@@ -59,12 +60,12 @@ def _warn_of(series: BackupSeries, record: BackupRecord) -> None:
     if record.doubts:
         warn(
             f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} If the data are right, "
-            f"run 'swarm-cli backups accept {quote(name_of(series))}'; until then, a restore asks you to choose."
+            f"run 'swarm-cli backups accept {quote(shown_name(series))}'; until then, a restore asks you to choose."
         )
 
 
 def _place(series: BackupSeries) -> str:
-    return f"{name_of(series)} on {series.spec.node_name}"
+    return f"{shown_name(series)} on {series.spec.node_name}"
 
 
 @click.command()

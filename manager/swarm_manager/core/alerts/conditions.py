@@ -13,11 +13,12 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.alerts.routes import routes_without_tasks
+from swarm_manager.core.data.shown_names import has_shown_names, spell_out
 from swarm_manager.core.overview.channels import failing_channels
 from swarm_manager.core.overview.outages import OF_MISSING_TASKS, explained
 from swarm_manager.core.overview.picture import Picture
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 
 #: What an operator has done, or has time for.
@@ -68,6 +69,9 @@ def has_same_conditions(old: Picture, new: Picture) -> bool:
 
 
 def _alert(view: View, problem: Problem, scope: Scope) -> Alert:
+    if has_shown_names(view):
+        problem = copy_of(problem)
+        spell_out(view, problem)
     reason = problem.reason
     if problem.kind == "node_down" and (tasks := sum(map(is_live, view.tasks_on_node(problem.node_id).values()))):
         reason += f" Tasks on it: {tasks}. Those with local data wait for it; the others are replaced where they fit."

@@ -19,6 +19,7 @@ from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
 from swarm_api.spec.modes import is_on_every_node
 
+from swarm_manager.core.data.shown_names import has_shown_names, spell_out
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.overview.managers import Managers, cluster_row
 from swarm_manager.core.overview.nodes import node_problems, node_row
@@ -51,9 +52,11 @@ class Moment(NamedTuple):
     is_watched: bool = True  # else only its problems are read, and it lacks the rows of tasks that have none
 
     def encoded(self, change: OverviewChange) -> bytes:
-        """Serialize a change, with its times as people are shown them."""
+        """Serialize a change, with its times and volumes as people are shown them."""
         if self.wall_ahead_ns:
             show(change, self.wall_ahead_ns)
+        if has_shown_names(self.view):
+            spell_out(self.view, change)
         return change.SerializeToString(deterministic=True)
 
 

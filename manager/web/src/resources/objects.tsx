@@ -12,7 +12,8 @@ import { Ago, type Column, Labels, Loaded, Page, ServiceLink } from "@/ui";
 export interface StoredObject {
   id: string;
   meta?: Meta;
-  spec?: { annotations?: Annotations };
+  spec?: { annotations?: Annotations; shownName?: string };
+  shownName?: string;
 }
 
 /** Returns the names of the services that use an object; undefined while they are not known. */
@@ -22,6 +23,11 @@ const SERVICES_IN_A_ROW = 3;
 
 export function nameOf(object: StoredObject): string {
   return object.spec?.annotations?.name ?? "";
+}
+
+/** The name for people: of an anonymous volume and its backups, the service and path. */
+export function shownNameOf(object: StoredObject): string {
+  return object.shownName || object.spec?.shownName || nameOf(object);
 }
 
 /** Follow which services use the objects of a kind. */
@@ -49,8 +55,8 @@ export function ServiceLinks({ names, few }: { names?: string[]; few?: boolean }
 export function nameColumn(section: string): Column<StoredObject> {
   return {
     title: "Name",
-    value: nameOf,
-    cell: (object) => <a href={path(section, nameOf(object))}>{nameOf(object)}</a>,
+    value: shownNameOf,
+    cell: (object) => <a href={path(section, nameOf(object))}>{shownNameOf(object)}</a>,
   };
 }
 

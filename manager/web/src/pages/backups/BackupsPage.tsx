@@ -5,7 +5,7 @@ import { ObjectKind } from "@proto/objects_pb";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
-import { nameOf, secondsColumn } from "@/resources/objects";
+import { nameOf, secondsColumn, shownNameOf } from "@/resources/objects";
 import {
   ActionDialog,
   Button,
@@ -39,7 +39,7 @@ const WATCHED = [
 ];
 
 const COLUMNS: Column<Row>[] = [
-  { title: "Volume", value: nameOf },
+  { title: "Volume", value: shownNameOf },
   { title: "Node", value: ({ spec }) => spec?.nodeName ?? "" },
   { title: "State", value: ({ status }) => status.verdict?.state ?? "", cell: (row) => <State row={row} /> },
   secondsColumn("Last good backup", ({ status }) => status.lastGood?.takenS),
@@ -101,7 +101,7 @@ function AcceptButton({ row, record }: { row: Row; record?: BackupRecord }) {
     <DialogButton small label="Accept">
       {(close) => (
         <ActionDialog
-          title={`Accept snapshot ${record.snapshotId} of ${nameOf(row)}`}
+          title={`Accept snapshot ${record.snapshotId} of ${shownNameOf(row)}`}
           action="Accept backup"
           danger
           onClose={close}
@@ -118,7 +118,7 @@ function AcceptButton({ row, record }: { row: Row; record?: BackupRecord }) {
 function RestoreButton({ row, snapshot }: { row: Row; snapshot?: string }) {
   if (!may(BackupRestores.method.restoreBackups, row.spec?.owner)) return null;
   return (
-    <Button small href={restoreAddress({ volume: nameOf(row), from: row.spec?.nodeId, snapshot })}>
+    <Button small href={restoreAddress({ volume: shownNameOf(row), from: row.spec?.nodeId, snapshot })}>
       Restore
     </Button>
   );
@@ -168,7 +168,7 @@ function Records({ row, onClose }: { row: Row; onClose: () => void }) {
     { title: "Actions", kind: "actions", cell: ({ snapshotId }) => <RestoreButton row={row} snapshot={snapshotId} /> },
   ];
   return (
-    <Dialog wide title={`Backups of ${nameOf(row)}`} onClose={onClose}>
+    <Dialog wide title={`Backups of ${shownNameOf(row)}`} onClose={onClose}>
       <Table
         label="Snapshots"
         rows={[...row.records].reverse()}

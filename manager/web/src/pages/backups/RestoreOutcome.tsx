@@ -6,7 +6,7 @@ import { Backups } from "@proto/backups_pb";
 import type { ComponentChildren } from "preact";
 import { call } from "@/api/calls";
 import { may, nodes } from "@/api/overview";
-import { nameOf } from "@/resources/objects";
+import { nameOf, shownNameOf } from "@/resources/objects";
 import { ActionDialog, Ago, Button, DialogButton, Notice, ProblemList, type Tone } from "@/ui";
 
 const { cancelBackups } = Backups.method;
@@ -51,9 +51,10 @@ export function RestoreNotice({ series, children }: { series: BackupSeries; chil
   if (!restore) return null;
   const [tone, verb] = ENDS[restore.phase] ?? ["busy", "Restoring"];
   const node = nodes.value.get(restore.nodeId);
+  const volume = restore.volume === nameOf(series) ? shownNameOf(series) : restore.volume;
   const title = (
     <>
-      {verb} {restore.volume} {node && `on ${node.name} `}
+      {verb} {volume} {node && `on ${node.name} `}
       <small aria-live="off">
         <Ago at={timestampFromMs(1000 * Number(restore.endedS || restore.startedS))} />
       </small>

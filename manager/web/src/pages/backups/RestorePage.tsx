@@ -13,7 +13,7 @@ import { call } from "@/api/calls";
 import { type ApiError, asApiError } from "@/api/errors";
 import { useQuery } from "@/api/hooks";
 import { queryParameter } from "@/app/router";
-import { nameOf } from "@/resources/objects";
+import { nameOf, shownNameOf } from "@/resources/objects";
 import { Button, ErrorNotice, Loaded, Page, Spinner } from "@/ui";
 import { chosenRequest, RestoreChoices } from "./RestoreChoices";
 import { RestoreNotice, RestoreOutcome } from "./RestoreOutcome";
@@ -78,7 +78,7 @@ function Step({ planId, onFollow, onConfirm }: StepProps) {
     );
   }
   const isChosen = (series: BackupSeries) =>
-    volume ? nameOf(series) === volume : series.restore?.sourceNodeName === fromNode;
+    volume ? [nameOf(series), shownNameOf(series)].includes(volume) : series.restore?.sourceNodeName === fromNode;
   const chosen = all.filter(isChosen);
   const underWay = chosen.filter(({ restore }) => restore?.id && !restore.endedS);
   return (

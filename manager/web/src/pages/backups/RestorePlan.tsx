@@ -88,7 +88,8 @@ function Confirmation({
     >
       {plan.restores.map((planned) => (
         <p key={planned.seriesId}>
-          <strong>{planned.volume}</strong> on {planned.nodeName} gets the data from <Ago at={takenAt(planned)} />.
+          <strong>{planned.shownName || planned.volume}</strong> on {planned.nodeName} gets the data from{" "}
+          <Ago at={takenAt(planned)} />.
         </p>
       ))}
       {!plan.isHarmless && <p>The services will lack what they wrote after these backups.</p>}

@@ -3,7 +3,7 @@ import { RepairButton } from "@/repairs/Repairs";
 import { Card, type Column, Judged, Table } from "@/ui";
 
 const COLUMNS: Column<UnprotectedData>[] = [
-  { title: "Volume", value: ({ volume }) => volume },
+  { title: "Volume", value: ({ shownName, volume }) => shownName || volume },
   { title: "Node", value: ({ nodeName }) => nodeName },
   {
     title: "State",

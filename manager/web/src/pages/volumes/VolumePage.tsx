@@ -11,7 +11,7 @@ import { ArchiveRestore, ArrowRightLeft, Trash2 } from "lucide-preact";
 import { useQuery } from "@/api/hooks";
 import { may, nodes } from "@/api/overview";
 import type { PageProps } from "@/app/routes";
-import { commonFacts, nameOf, PendingPage, ServiceLinks, useServicesOf } from "@/resources/objects";
+import { commonFacts, nameOf, PendingPage, ServiceLinks, shownNameOf, useServicesOf } from "@/resources/objects";
 import { Button, Card, type Column, DialogButton, Empty, ErrorNotice, Facts, Labels, Page, Table } from "@/ui";
 import { restoreAddress } from "../backups/address";
 import { Activity } from "./Activity";
@@ -31,13 +31,14 @@ export function VolumePage({ name }: PageProps) {
   const facts = {
     "Used by": <ServiceLinks names={services} />,
     "Made for": anonymous && `${anonymous.target} of ${anonymous.service}`,
+    "Docker's name": volume.shownName && nameOf(volume),
     Driver: spec?.driver || "local",
     Options: Object.keys(spec?.driverOpts ?? {}).length > 0 && <Labels labels={spec?.driverOpts} />,
     ...commonFacts(volume),
   };
   return (
     <Page
-      title={nameOf(volume)}
+      title={shownNameOf(volume)}
       parents={PARENTS}
       status={<StateText state={volumeState(volume)} />}
       actions={!isMoving(volume) && <Actions key={volume.id} volume={volume} services={services} />}
@@ -56,7 +57,7 @@ function Actions({ volume, services }: { volume: Volume; services?: string[] }) 
   return (
     <>
       {may({ name: "RestoreBackups" }, ownerName(volume)) && !volume.removal && (
-        <Button icon={ArchiveRestore} href={restoreAddress({ volume: nameOf(volume) })}>
+        <Button icon={ArchiveRestore} href={restoreAddress({ volume: shownNameOf(volume) })}>
           Restore
         </Button>
       )}

@@ -6,7 +6,7 @@ import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
 import { nodes } from "@/api/overview";
 import { navigate, path } from "@/app/router";
-import { nameOf, ServiceLinks, useServicesOf } from "@/resources/objects";
+import { ServiceLinks, shownNameOf, useServicesOf } from "@/resources/objects";
 import { ActionDialog, byName, Checkbox, Loaded, Notice, Select, TextField, toast } from "@/ui";
 import { copyState, nodeName } from "./state";
 
@@ -47,7 +47,7 @@ export function MoveDialog({ volume, services = [], onClose }: VolumeDialogProps
   const move = () => call(Control.method.moveVolumes, { volumes, source, target });
   return (
     <ActionDialog
-      title={`Move ${nameOf(volume)}`}
+      title={`Move ${shownNameOf(volume)}`}
       action="Move volume"
       disabled={!target || target === source}
       onSubmit={move}
@@ -59,7 +59,7 @@ export function MoveDialog({ volume, services = [], onClose }: VolumeDialogProps
       {neighbours.map((other) => (
         <Checkbox
           key={other.id}
-          label={`Also move ${nameOf(other)}`}
+          label={`Also move ${shownNameOf(other)}`}
           hint="The same service mounts it, and a task needs all its volumes on one node."
           value={chosen[other.id] ?? false}
           onChange={(isChosen) => setChosen({ ...chosen, [other.id]: isChosen })}
@@ -103,7 +103,7 @@ export function DeleteDialog({ volume, copy, onClose }: VolumeDialogProps & { co
     ObjectKind.TASK,
   ]);
   const isPossible = preview.data !== undefined && !preview.error;
-  const what = copy ? `${nameOf(volume)} on ${nodeName(copy)}` : nameOf(volume);
+  const what = copy ? `${shownNameOf(volume)} on ${nodeName(copy)}` : shownNameOf(volume);
   async function remove(): Promise<void> {
     await call(method, request);
     toast(`Deleting ${what}.`);
@@ -115,7 +115,7 @@ export function DeleteDialog({ volume, copy, onClose }: VolumeDialogProps & { co
       title={`Delete ${what}`}
       action={copy ? "Delete copy" : "Delete volume"}
       disabled={!isPossible}
-      confirmByTyping={isPossible ? nameOf(volume) : undefined}
+      confirmByTyping={isPossible ? shownNameOf(volume) : undefined}
       onSubmit={remove}
       onClose={onClose}
     >
