@@ -194,7 +194,7 @@ def test_a_first_import_outlasts_its_health_check(swarm: Swarm) -> None:
 
     swarm.wait(lambda: status().get("unready"), "a failed health check", 60)
     waited = swarm.cli("service", "update", "importer", "--timeout", "1", check=False)
-    assert waited.returncode == 1
+    assert waited.returncode == 4
     assert "may be importing" in waited.stderr
     swarm.cli("exec", "importer.1", "touch", "/go")
     swarm.wait(lambda: status()["state"] == "running", "a passed health check", 60)
