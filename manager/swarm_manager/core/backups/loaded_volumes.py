@@ -11,7 +11,7 @@ from swarm_api.objects_pb2 import AnonymousVolume, Task, Volume
 from swarm_manager.core.backups.loaders import loader_of
 from swarm_manager.core.backups.restore_places import RestoreError, is_away
 from swarm_manager.core.data.copies import copy_on, note_given_up
-from swarm_manager.core.data.inherited_mounts import heir_key, kept_for
+from swarm_manager.core.data.inherited_mounts import heir_key
 from swarm_manager.core.orchestrate.anonymous_volumes import is_well_formed, new_record
 from swarm_manager.core.orchestrate.lost_copies import without_copy
 from swarm_manager.core.state.objects import copy_of
@@ -35,13 +35,15 @@ def placed_loaded_volumes(view: View, series: BackupSeries, ids: Iterator[str], 
 
 
 def _displaced(view: View, task: Task, loaded: LoadedVolume, source_node_id: str) -> Iterator[Volume]:
-    """Yield the slot's former volume at that path. A lost one is given up, and stays on its disk."""
-    for volume in kept_for(view, view.services[task.service_id]):
+    """Yield the slot's former volume at that path, even one without a copy. A lost copy is given up."""
+    for volume_id in sorted(view.volumes_by_heir.get(heir_key(view.services[task.service_id]), ())):
+        volume = view.volumes[volume_id]
         old = copy_on(volume, source_node_id)
-        if old is None or (volume.anonymous.slot, volume.anonymous.target) != (task.slot, loaded.target):
+        is_of_other_node = not task.slot and old is None and bool(volume.data)
+        if is_of_other_node or (volume.anonymous.slot, volume.anonymous.target) != (task.slot, loaded.target):
             continue
         changed = copy_of(volume)
-        if is_away(view, old):
+        if old is not None and is_away(view, old):
             changed = without_copy(volume, source_node_id)
             note_given_up(view, changed, old)
         changed.anonymous.heir = ""

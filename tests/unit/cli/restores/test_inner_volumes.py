@@ -7,6 +7,7 @@ from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import VOLUME
 from swarm_api.node_restores_pb2 import RestoreProgress
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_manager.core.orchestrate.lost_copies import without_copy
 from swarm_manager.core.state.status import merge_reports
 
 from tests.unit.core.simulated import report
@@ -76,6 +77,20 @@ def test_after_a_lost_node_the_task_gets_the_volume_that_the_dump_went_into(shop
     shop.runs_on(shop.new)
     assert mounts_of(cluster.running("shop_db")[0]) == {"/d": "shop_data", "/d/data": LOADED}
     assert not cluster.get(VOLUME, WRITTEN).data
+
+
+def test_a_volume_that_its_user_has_given_up_leaves_the_slot_to_the_loaded_one(shop, cluster):
+    start(shop, "{dump: [dump], load: [load]}")
+    load_into_new_volume(shop)
+    old = cluster.running("shop_db")[0].node_id
+    cluster.lose_node("n2")
+    cluster.put(without_copy(cluster.get(VOLUME, WRITTEN), old))
+
+    assert shop.restore("shop_data").code == 0
+
+    assert cluster.get(VOLUME, WRITTEN).anonymous.heir == ""
+    shop.runs_on(shop.new)
+    assert mounts_of(cluster.running("shop_db")[0])["/d/data"] == LOADED
 
 
 def test_in_place_the_dump_goes_into_the_volume_that_the_slot_has(shop):
