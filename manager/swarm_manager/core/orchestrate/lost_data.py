@@ -35,7 +35,8 @@ def _explain(view: View, task: Task, volume: Volume, copy: Copy) -> str:
     if copy.state == Copy.STATE_OCCUPIED and not view.node_is_gone(copy.node_id):
         return (
             f"Node {node} has a copy of the volume {name} that the cluster gave up or does not know. Use it with "
-            f"'swarm-cli volume move {name} {node}', or delete it with 'swarm-cli volume rm --node {node} {name}'."
+            f"'swarm-cli volume move {name} {node}'. Only if no one needs its files, delete it with "
+            f"'swarm-cli volume rm --node {node} {name}'."
         )
     remedy = ways_on(view, volume, copy, [task])
     if copy.node_id not in view.nodes:

@@ -63,5 +63,6 @@ def avoid_given_up_copies(view: View, task: Task) -> list[Filter]:
 def _without_given_up_copy(volume: Volume) -> Filter:
     node_ids = set(volume.given_up_node_ids) - {copy.node_id for copy in volume.data}
     name = name_of(volume)
-    words = f"a given-up copy of {name} (delete it with 'swarm-cli volume rm --node NODE {name}')"
+    advice = f"if no one needs its files, delete it with 'swarm-cli volume rm --node NODE {name}'"
+    words = f"a given-up copy of {name} ({advice})"
     return Filter(lambda info: info.id not in node_ids, f"has {words}", f"have {words}", is_static=True)
