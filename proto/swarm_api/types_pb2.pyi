@@ -1260,6 +1260,7 @@ class FileRemark(_message.Message):
     LINE_FIELD_NUMBER: _builtins.int
     COLUMN_FIELD_NUMBER: _builtins.int
     TEXT_FIELD_NUMBER: _builtins.int
+    IS_NOTE_FIELD_NUMBER: _builtins.int
     file: _builtins.str
     """its path in the request; empty: no place is known"""
     line: _builtins.int
@@ -1268,6 +1269,8 @@ class FileRemark(_message.Message):
     """from 1; 0: not known"""
     text: _builtins.str
     """a sentence, without the place"""
+    is_note: _builtins.bool
+    """it is harmless, and asks for nothing"""
     def __init__(
         self,
         *,
@@ -1275,12 +1278,15 @@ class FileRemark(_message.Message):
         line: _builtins.int = ...,
         column: _builtins.int = ...,
         text: _builtins.str = ...,
+        is_note: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_note", b"_is_note", "is_note", b"is_note"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["column", b"column", "file", b"file", "line", b"line", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_note", b"_is_note", "column", b"column", "file", b"file", "is_note", b"is_note", "line", b"line", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_note: _TypeAlias = _typing.Literal["is_note"]  # noqa: Y015
+    _WhichOneofArgType__is_note: _TypeAlias = _typing.Literal["_is_note", b"_is_note"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_note) -> _WhichOneofReturnType__is_note | None: ...
 
 Global___FileRemark: _TypeAlias = FileRemark  # noqa: Y015
 

@@ -11,6 +11,7 @@ import resource
 import sys
 
 from swarm_api.compose import ComposeError
+from swarm_api.compose._notes import Note
 from swarm_api.compose.from_text import from_text
 from swarm_api.control_pb2 import DeployStackRequest
 
@@ -40,7 +41,8 @@ def _answer(request: DeployStackRequest, deployed: DeployStackRequest, size_byte
     shown = [warning[:_MAX_WARNING_LENGTH] for warning in warnings[:_MAX_WARNINGS]]
     if more := len(warnings) - len(shown):
         shown.append(f"Warnings that are not shown: {more}.")
-    return {"request": base64.b64encode(loaded.SerializeToString()).decode(), "warnings": shown}
+    notes = [warning[:_MAX_WARNING_LENGTH] for warning in warnings[:_MAX_WARNINGS] if isinstance(warning, Note)]
+    return {"request": base64.b64encode(loaded.SerializeToString()).decode(), "warnings": shown, "notes": notes}
 
 
 if __name__ == "__main__":

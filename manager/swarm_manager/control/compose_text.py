@@ -22,6 +22,7 @@ from typing import Any
 from urllib.parse import quote
 
 import grpc
+from swarm_api.compose._notes import Note
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.features import feature_refusal
 from swarm_api.kinds import STACK
@@ -105,7 +106,7 @@ class ComposeLoader:
             raise BadRequestError("The compose file has no service to deploy; add one, or name one of its profiles.")
         if (version := cluster_version(view.cluster)) < Release(0, 3):
             raise RefusedError(feature_refusal("A compose file as text", version))
-        return loaded, answer["warnings"]
+        return loaded, [Note(text) if text in answer["notes"] else text for text in answer["warnings"]]
 
     def _check(self, request: DeployStackRequest) -> None:
         limits = self._limits

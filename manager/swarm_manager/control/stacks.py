@@ -8,6 +8,7 @@ is accepted or refused as a whole.
 from functools import cached_property
 from typing import Any, cast
 
+from swarm_api.compose._notes import Note
 from swarm_api.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -36,7 +37,7 @@ from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import store_parts
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import held_updates
-from swarm_manager.control.compose_text import ComposeLoader
+from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
@@ -112,7 +113,12 @@ class StackRpcs(PreparingServicer):
             return response
 
         await store_parts(self._store, prepared.request, decide)
-        return await self._deploy(request, decide)
+        deployed = await self._deploy(request, decide)
+        notes = [remark_of(warning) for warning in warnings if isinstance(warning, Note)]
+        for remark in deployed.remarks:
+            if remark in notes:
+                remark.is_note = True
+        return deployed
 
     async def GetStackHistory(self, request: GetRequest) -> GetStackHistoryResponse:
         """The revisions that are kept of a stack, without their contents."""

@@ -5,12 +5,15 @@ Plans show all notes, and a deploy those about what it introduces. Programs find
 """
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from swarm_api.compose.reader import Position
 from swarm_api.control_pb2 import StackChange
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.syntax.field_names import key_of
+
+if TYPE_CHECKING:  # a manager reads no YAML in its own process
+    from swarm_api.compose.reader import Position
 
 #: The keys whose fields a deploy changes when a key of a service changes, if they are not just its own.
 _SHOWS_IN = {"volumes": ("volumes", "configs")}
@@ -19,10 +22,10 @@ _SHOWS_IN = {"volumes": ("volumes", "configs")}
 class Note(str):  # noqa: SLOT000 - a text cannot have slots
     """A harmless warning."""
 
-    position: Position  #: of the key that it is about
+    position: "Position" = ("", "")  #: of the key that it is about, if that is known
 
 
-def note_at(position: Position, sentence: str) -> Note:
+def note_at(position: "Position", sentence: str) -> Note:
     """Mark a sentence about a key as harmless."""
     note = Note(sentence)
     note.position = position

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from swarm_api.compose import DEFAULT_FILES, DEPLOYED_ENV, ComposeError
+from swarm_api.compose._notes import Note, note_at
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.edits import Edit
 from swarm_api.compose.file_source import MemoryFile, MemoryFiles
@@ -51,7 +52,12 @@ def from_text(
         loaded.builds.add(service=build.service, may_pull=build.is_named and not build.is_forced)
     if found := problems(loaded):
         raise ComposeError(*found)
-    return loaded, [*map(files.as_written, warnings), *_misnamed(request, files)]
+    return loaded, [*(_as_written(warning, files) for warning in warnings), *_misnamed(request, files)]
+
+
+def _as_written(warning: str, files: MemoryFiles) -> str:
+    text = files.as_written(warning)
+    return note_at(warning.position, text) if isinstance(warning, Note) else text
 
 
 def _misnamed(request: DeployStackRequest, files: MemoryFiles) -> list[str]:

@@ -57,6 +57,13 @@ def services(cluster):
     }
 
 
+def test_a_plan_tells_notes_from_warnings(stacks):
+    source = "services:\n  web:\n    image: web:1\n    container_name: web\n    mac_address: 02:42:00:00:00:01\n"
+    plan = stacks.deploy(DeployStackRequest(name="shop", source=source, compose={}, dry_run=True))
+    assert {remark.line: remark.is_note for remark in plan.remarks} == {4: True, 5: False}
+    assert len(plan.warnings) == 2
+
+
 def test_the_same_project_from_disk_changes_nothing(stacks, tmp_path):
     first = stacks.deploy_compose("shop", SHOP, profiles=["debug"], **GIVEN)
     assert first.warnings[0].startswith("compose.yaml:6: services.web.volumes")

@@ -7,6 +7,8 @@ type ShowPlace = (remark: FileRemark) => void;
 
 /** The dry run of a deploy or a rollback. Its objections need a MountConsent. */
 export function PlanView({ plan, onShow }: { plan: DeployStackResponse; onShow?: ShowPlace }) {
+  const warnings = plan.remarks.filter(({ isNote }) => !isNote);
+  const notes = plan.remarks.filter(({ isNote }) => isNote);
   return (
     <>
       <ChangeList changes={plan.changes} />
@@ -16,9 +18,14 @@ export function PlanView({ plan, onShow }: { plan: DeployStackResponse; onShow?:
           in the project's folder.
         </Notice>
       )}
-      {plan.remarks.length > 0 && (
-        <Notice tone="warning" title={counted(plan.remarks.length, "warning")}>
-          <Remarks remarks={plan.remarks} onShow={onShow} />
+      {warnings.length > 0 && (
+        <Notice tone="warning" title={counted(warnings.length, "warning")}>
+          <Remarks remarks={warnings} onShow={onShow} />
+        </Notice>
+      )}
+      {notes.length > 0 && (
+        <Notice title={counted(notes.length, "note")}>
+          <Remarks remarks={notes} onShow={onShow} />
         </Notice>
       )}
       {plan.notes.length > 0 && <Notice>{plan.notes.join("\n")}</Notice>}
