@@ -1191,6 +1191,8 @@ class ServiceProgress(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     UP_TO_DATE_FIELD_NUMBER: _builtins.int
     ANONYMOUS_TARGETS_FIELD_NUMBER: _builtins.int
+    UNSENT_FILES_FIELD_NUMBER: _builtins.int
+    FOLDER_WARNINGS_FIELD_NUMBER: _builtins.int
     FINISHED_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     SETTLING_FIELD_NUMBER: _builtins.int
@@ -1248,6 +1250,14 @@ class ServiceProgress(_message.Message):
         """paths of anonymous volumes that hold its tasks on their nodes, once written"""
 
     @_builtins.property
+    def unsent_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the project has changed them, but its containers have too, so those stay"""
+
+    @_builtins.property
+    def folder_warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sentences about folders of the project whose files differ among its tasks"""
+
+    @_builtins.property
     def time_to_stop(self) -> _duration_pb2.Duration:
         """the longest time that one of those may take, once it is their turn"""
 
@@ -1276,6 +1286,8 @@ class ServiceProgress(_message.Message):
         reason: _builtins.str = ...,
         up_to_date: _builtins.int = ...,
         anonymous_targets: _abc.Iterable[_builtins.str] | None = ...,
+        unsent_files: _abc.Iterable[_builtins.str] | None = ...,
+        folder_warnings: _abc.Iterable[_builtins.str] | None = ...,
         finished: _builtins.int = ...,
         paused: _builtins.int = ...,
         settling: _builtins.int = ...,
@@ -1294,7 +1306,7 @@ class ServiceProgress(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "dead_end", b"dead_end", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dead_end: _TypeAlias = _typing.Literal["dead_end"]  # noqa: Y015
     _WhichOneofArgType__dead_end: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end"]  # noqa: Y015
@@ -3798,6 +3810,7 @@ class DeployStackRequest(_message.Message):
     EXTERNAL_VOLUMES_FIELD_NUMBER: _builtins.int
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     NESTED_MOUNTS_FIELD_NUMBER: _builtins.int
+    FOLDER_MOUNTS_FIELD_NUMBER: _builtins.int
     SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     PULL_ONCE_FIELD_NUMBER: _builtins.int
@@ -3864,6 +3877,10 @@ class DeployStackRequest(_message.Message):
         """mounts that the manager adds, unless the volumes have grown apart"""
 
     @_builtins.property
+    def folder_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___FolderMount]:
+        """mounts that the manager puts in, unless a service keeps what it has"""
+
+    @_builtins.property
     def pull_once(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Services whose pull policy `always` holds for this deploy alone. If they get a digest, they are stored with `missing`."""
 
@@ -3895,6 +3912,7 @@ class DeployStackRequest(_message.Message):
         external_volumes: _abc.Iterable[_builtins.str] | None = ...,
         allow_mount_changes: _builtins.bool | None = ...,
         nested_mounts: _abc.Iterable[Global___NestedMount] | None = ...,
+        folder_mounts: _abc.Iterable[Global___FolderMount] | None = ...,
         skip_absent_dependencies: _builtins.bool = ...,
         await_images: _builtins.bool = ...,
         pull_once: _abc.Iterable[_builtins.str] | None = ...,
@@ -3904,7 +3922,7 @@ class DeployStackRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4614,6 +4632,50 @@ class NestedMount(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NestedMount: _TypeAlias = NestedMount  # noqa: Y015
+
+@_typing.final
+class FolderMount(_message.Message):
+    """How a service gets a folder of the project so that containers can write to it. The specs have the form of 0.4."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    MOUNT_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    REPLACED_FIELD_NUMBER: _builtins.int
+    OUTER_FOLDER_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """the full name of that service"""
+    outer_folder: _builtins.str
+    """set if the service mounts only a folder around this one"""
+    @_builtins.property
+    def mount(self) -> _types_pb2.Mount:
+        """takes the place of a mount with its target"""
+
+    @_builtins.property
+    def files(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ConfigReference]:
+        """the parts of the folder's archive"""
+
+    @_builtins.property
+    def replaced(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the targets of the configs whose place it takes"""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        mount: _types_pb2.Mount | None = ...,
+        files: _abc.Iterable[_types_pb2.ConfigReference] | None = ...,
+        replaced: _abc.Iterable[_builtins.str] | None = ...,
+        outer_folder: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "mount", b"mount", "outer_folder", b"outer_folder", "replaced", b"replaced", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FolderMount: _TypeAlias = FolderMount  # noqa: Y015
 
 @_typing.final
 class ServiceBuild(_message.Message):

@@ -17,6 +17,8 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 NEW_FEATURES: dict[str, str] = {
     "UpdateConfig.listen_timeout": "A listen timeout",
     "Mount.bind_any_node": "Saying whether a folder holds its tasks",
+    "Mount.project_folder": "A writable folder of the project",
+    "Mount.volume_owner": "An owner for a new volume",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
 }
 

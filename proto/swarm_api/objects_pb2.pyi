@@ -791,6 +791,7 @@ class ContainerStatus(_message.Message):
     SOCKETS_FIELD_NUMBER: _builtins.int
     WRITTEN_BINDS_FIELD_NUMBER: _builtins.int
     USUAL_FIRST_CHECK_MS_FIELD_NUMBER: _builtins.int
+    UNSENT_FILES_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -825,6 +826,10 @@ class ContainerStatus(_message.Message):
     def written_binds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the targets of its binds in which files have changed since it was created"""
 
+    @_builtins.property
+    def unsent_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """paths that its release changes, and that stay as a container has written them"""
+
     def __init__(
         self,
         *,
@@ -842,10 +847,11 @@ class ContainerStatus(_message.Message):
         sockets: Global___Sockets | None = ...,
         written_binds: _abc.Iterable[_builtins.str] | None = ...,
         usual_first_check_ms: _builtins.int = ...,
+        unsent_files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "unsent_files", b"unsent_files", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

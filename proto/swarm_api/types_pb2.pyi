@@ -824,6 +824,8 @@ class Mount(_message.Message):
     TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
     INHERITED_FIELD_NUMBER: _builtins.int
     BIND_ANY_NODE_FIELD_NUMBER: _builtins.int
+    PROJECT_FOLDER_FIELD_NUMBER: _builtins.int
+    VOLUME_OWNER_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -843,6 +845,10 @@ class Mount(_message.Message):
     """Of a bind. True: a task may start with any node's files. False or unset: a slot stays where it has written.
     Unset means true for a service from before 0.5, and for a mount whose backups are turned off.
     """
+    project_folder: _builtins.str
+    """Of a volume without a source: the name that stands for a folder of the project. It begins with the archive at its
+    target. Once a file is written there it holds its tasks, and every service that has this name gets the volume.
+    """
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -850,6 +856,10 @@ class Mount(_message.Message):
     @_builtins.property
     def tmpfs_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """as mount(8) has them: exec, uid=N, gid=N, nr_inodes=N, size=N%"""
+
+    @_builtins.property
+    def volume_owner(self) -> Global___FileTarget:
+        """the owner and mode that the volume gets while it is empty"""
 
     def __init__(
         self,
@@ -871,10 +881,12 @@ class Mount(_message.Message):
         tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
         inherited: _builtins.bool = ...,
         bind_any_node: _builtins.bool | None = ...,
+        project_folder: _builtins.str = ...,
+        volume_owner: Global___FileTarget | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "volume_owner", b"volume_owner"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bind_any_node: _TypeAlias = _typing.Literal["bind_any_node"]  # noqa: Y015
     _WhichOneofArgType__bind_any_node: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node"]  # noqa: Y015

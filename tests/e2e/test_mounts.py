@@ -38,8 +38,26 @@ def test_nested_folders_of_the_project_outlast_a_stray_file(swarm: Swarm, tmp_pa
     swarm.cli("exec", "own_web", "touch", "/uploads/photo")
     (tmp_path / "data/uploads").mkdir(parents=True)
     (tmp_path / "data/uploads/notes.txt").write_text("stray")
-    assert "--allow-mount-changes" in swarm.cli("up", "-f", file, "-p", "own", check=False).stderr
-    assert swarm.cli("exec", "own_backup", "ls", "/all/uploads").stdout == "photo\n"
+    swarm.cli("up", "-f", file, "-p", "own")
+    assert swarm.cli("exec", "own_backup", "ls", "/all/uploads").stdout == "notes.txt\nphoto\n"
+
+
+def test_a_folder_with_files_keeps_what_is_written_and_takes_what_its_user_changes(
+    swarm: Swarm, tmp_path: Path
+) -> None:
+    file, data = tmp_path / "compose.yaml", tmp_path / "data/uploads"
+    file.write_text(FILE.replace("FOLDER", "./data"))
+    data.mkdir(parents=True)
+    for name in ("flows", "settings"):
+        (data / name).write_text("first\n")
+    swarm.cli("up", "-f", file, "-p", "saved")
+    swarm.cli("exec", "saved_web", "sh", "-c", "cd /uploads; echo saved > next; mv next flows")
+    swarm.cli("down", "-f", file, "-p", "saved")
+    for name in ("flows", "settings"):
+        (data / name).write_text("second\n")
+    said = swarm.cli("up", "-f", file, "-p", "saved").stderr
+    assert swarm.cli("exec", "saved_backup", "sh", "-c", "cat /all/uploads/*").stdout == "saved\nsecond\n"
+    assert "has written /uploads/flows" in said
 
 
 @pytest.fixture

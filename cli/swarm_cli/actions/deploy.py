@@ -90,7 +90,8 @@ def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry
             echo(decision)
     if not dry_run:
         created = [change.id for change in response.changes if change.action == StackChange.ACTION_CREATED]
-        wait_for(session, running_services(response), wait, created=created)
+        changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
+        wait_for(session, running_services(response), wait, created=created, changed=changed)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
         raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
 

@@ -26,11 +26,19 @@ class Wait:
     timeout_s: float = 0.0  #: 0: no limit
 
 
-def wait_for(session: Session, service_ids: Sequence[str], wait: Wait, *, created: Container[str] = ()) -> None:
+def wait_for(
+    session: Session,
+    service_ids: Sequence[str],
+    wait: Wait,
+    *,
+    created: Container[str] = (),
+    changed: Container[str] = (),
+) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
     A timeout that the user did not choose leaves out the time that new tasks have to listen, and ends early if a
     service cannot start. The anonymous volumes of the `created` services are named.
+    So are the files that did not reach the `changed` ones.
     """
     if wait.detach or not service_ids:
         return
@@ -48,6 +56,13 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait, *, create
     for service in services:
         if service.paused:
             warn(f"{service}; 'swarm-cli unpause' resumes it.")
+        for sentence in service.folder_warnings:
+            warn(sentence)
+        if service.unsent_files and service.service_id in changed:
+            warn(
+                f"{service.name} has written {', '.join(service.unsent_files)}, so your changes to these files were "
+                "not applied. To overwrite what it wrote, copy yours there with 'swarm-cli cp', and restart it."
+            )
         if service.anonymous_targets and service.service_id in created and not wait.quiet:
             note(
                 f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "

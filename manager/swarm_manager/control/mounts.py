@@ -40,6 +40,7 @@ from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
+from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
@@ -67,6 +68,7 @@ class MountReview:
         self._findings = Findings()
         self._had = _services_of_stack(before, request.name)
         self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
+        request = with_writable_folders(before, request, self._latest, self._findings)
         request = with_kept_files(before, request, self._latest, self._findings) if keeps_files else request
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)

@@ -179,6 +179,8 @@ class Deployment:
         self._changes = changes
         self._mounts = MountReview(snapshot, request, survey, keeps_files=not restores)
         self._request = self._mounts.request
+        if request.folder_mounts:
+            check_spec(self._request)
         self._summary: list[StackChange] = []
         self._followers: dict[str, Service] = {}  # not in the request, but use a secret or config whose data changes
 

@@ -7,6 +7,8 @@ the deployment, as configs.  A change of a file then updates the services that m
     a larger file or folder                       an archive (`swarm_api.spec.archives`), read-only
     a folder that is missing or empty             a named volume: it is for data of the container
     anything else                                 a path of the node, as an absolute path is; the user is warned
+
+A folder that a service may write gets a volume in the place of the first two (`_written_folders.py`).
 """
 
 import os
@@ -18,7 +20,7 @@ from pathlib import Path
 
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.names import Names
-from swarm_api.compose.nested_folders import DataFolders, is_empty
+from swarm_api.compose.nested_folders import DataFolders, SentBind, is_empty
 from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, split
@@ -47,6 +49,9 @@ class CarriedFiles:
     nested: list[NestedMount] = field(default_factory=list)
     may_archive: bool = True
     parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
+    keeps_writes: bool = True  # the cluster has release 0.5
+    sent: list[SentBind] = field(default_factory=list)
+    writable: dict[Path, list[ConfigReference]] = field(default_factory=dict)  # no parts: it stays read-only
     _archives: dict[tuple[Path, ...], list[str]] = field(default_factory=dict)  # the names of their parts
     _archived_bytes: int = 0
     _config_bytes: int = 0
@@ -57,7 +62,7 @@ class CarriedFiles:
         `project` is the folder of the compose file, which the names do not depend on.  `mounted` has the targets of all
         mounts: those inside the folder hide its files.
         """
-        is_shown = _shown_by(source, target, mounted)
+        is_shown = shown_by(source, target, mounted)
         shown = [source] if self.files.is_file(source) else _small_folder(source, is_shown, self.files)
         if shown is None:
             return None
@@ -68,8 +73,16 @@ class CarriedFiles:
 
     def archive(self, source: Path, target: str, mounted: Iterable[str]) -> list[ConfigReference]:
         """Return the references for what is too much for `carry`.  Raises NotCarriedError."""
+        return self.archive_of(source, target, shown_by(source, target, mounted), needs_a_file=True)
+
+    def archive_of(
+        self, source: Path, target: str, is_shown: Callable[[Path], bool], *, needs_a_file: bool = False
+    ) -> list[ConfigReference]:
+        """Return the references for the shown paths below `source`.  Raises NotCarriedError."""
         try:
-            paths = _tree(source, _shown_by(source, target, mounted), self.files)
+            paths = _tree(source, is_shown, self.files)
+            if needs_a_file and not any(map(self.files.is_file, paths)):
+                raise NotCarriedError("has only empty subfolders, which are not sent to the nodes")
             if paths not in self._archives:
                 parts = list(split(self._pack(paths), self.names.stack))
                 self.parts.update((part.annotations.name, part) for part in parts)
@@ -84,8 +97,6 @@ class CarriedFiles:
     def _pack(self, paths: tuple[Path, ...]) -> FileArchive:
         files, archive = self.files, FileArchive()
         sizes = {path: files.size(path) for path in paths if files.is_file(path)}
-        if not sizes:
-            raise NotCarriedError("has only empty subfolders, which are not sent to the nodes")
         if not self.may_archive:
             limit = f"{MAX_FILES} files in a folder and {MAX_SIZE_BYTES // 1024} KiB in all"
             raise NotCarriedError(f"exceeds the {limit} that are sent before 'swarm-cli cluster finalize'")
@@ -110,7 +121,9 @@ class CarriedFiles:
 
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
-            data = self.files.read(path, MAX_SIZE_BYTES) or b"\n"  # 0.1 refuses an empty config
+            data = self.files.read(path, MAX_SIZE_BYTES)
+            if not (data or self.keeps_writes):
+                data = b"\n"  # as earlier releases send it, since 0.1 refuses an empty config
             spec = self.configs[path] = ConfigSpec(data=data)
             self._config_bytes += len(data)
             spec.annotations.name = self._unique_name(path, project)
@@ -137,7 +150,7 @@ def is_for_data(source: Path, files: FileSource = DISK) -> bool:
     return is_empty(source, files)
 
 
-def _shown_by(source: Path, target: str, mounted: Iterable[str]) -> Callable[[Path], bool]:
+def shown_by(source: Path, target: str, mounted: Iterable[str]) -> Callable[[Path], bool]:
     """Return a test of whether a path below `source` is not hidden by another mount."""
     inner = [other for other in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), other)]
     return lambda path: not any(is_below(_place(path, source, target), other) for other in inner)

@@ -13,7 +13,7 @@ from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
 from swarm_api.compose.convert_files import config_spec, secret_spec
-from swarm_api.compose.convert_mounts import check_volumes
+from swarm_api.compose.convert_mounts import check_volumes, folder_mounts
 from swarm_api.compose.convert_networks import drop_addresses, network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
@@ -43,11 +43,18 @@ class Conversion:
 
 
 def convert(
-    project: Project, stack: str, *, prune: bool = False, dry_run: bool = False, may_archive: bool = True
+    project: Project,
+    stack: str,
+    *,
+    prune: bool = False,
+    dry_run: bool = False,
+    may_archive: bool = True,
+    keeps_writes: bool = True,
 ) -> Conversion:
     """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed.
 
     Without `may_archive` it is for release 0.2: large mounted files stay paths of the nodes, and no address is fixed.
+    Without `keeps_writes` it is for release 0.4: a folder with files is read-only.
     """
     reason = name_error(stack, "stack")
     if reason:
@@ -56,7 +63,9 @@ def convert(
     warnings = Warnings(project.document, dict.fromkeys(project.warnings), malformed)
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
-    carried = CarriedFiles(names, may_archive=may_archive, files=project.files)
+    carried = CarriedFiles(
+        names, may_archive=may_archive, files=project.files, keeps_writes=keeps_writes and may_archive
+    )
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:
@@ -103,6 +112,7 @@ def convert(
     for kind, spec_of in (("secrets", secret_spec), ("configs", config_spec)):
         known = getattr(names, kind)
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
+    request.folder_mounts.extend(folder_mounts(project, carried))
     warnings.sentences.update(dict.fromkeys(project.warnings))  # the services' env files have been read since
     request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
     request.skip_absent_dependencies = bool(request.keep_services)

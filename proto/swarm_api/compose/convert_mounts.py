@@ -1,6 +1,6 @@
 """Volumes and tmpfs of a service as mounts."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -8,18 +8,20 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose._convert_recreation import add_recreation
+from swarm_api.compose._written_folders import mounts_for
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.convert_backups import add_backup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.nested_folders import DataFolders
+from swarm_api.compose.nested_folders import DataFolders, ProjectBind, SentBind
 from swarm_api.compose.section import Section, Warnings, texts_by_key
 from swarm_api.compose.volumes import long_volumes, volumes_of
-from swarm_api.control_pb2 import NestedMount
+from swarm_api.control_pb2 import FolderMount, NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.project_folders import put_in
 from swarm_api.spec.validation_container import TMPFS_OPTION
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.mounts import check_mount, parse_type
@@ -61,13 +63,16 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             continue
         if mount.type == Mount.TYPE_BIND and Path(mount.source).name == "docker.sock":
             place.warnings.note(place.position, _ONE_NODE)
+        sent = None
         if volume.kept_as:
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack
         elif mount.type == Mount.TYPE_BIND and folder is not None:
             stays = is_pinned and volume.keys.get("read_only") is False
-            _mount_from_project(spec, mount, project, carried, place, folder=folder, mounted=mounted, stays=stays)
-        if _ANY_NODE_KEY in volume.keys and not mount.HasField("bind_any_node"):
+            sent = _mount_from_project(
+                spec, mount, project, carried, place, folder=folder, mounted=mounted, stays=stays
+            )
+        if _ANY_NODE_KEY in volume.keys and mount.source and not mount.HasField("bind_any_node"):
             place.warnings.add((*place.position, _ANY_NODE_KEY), "has no effect: this is not a path on the nodes.")
         if mount.bind_create_source and not (is_pinned or mount.bind_any_node):
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
@@ -76,8 +81,29 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         if mount.target:
             container.mounts.append(mount)
         section.warnings.attempt(partial(add_backup, spec, project, short, volume, section.warnings))
+        if sent is not None:
+            carried.sent.append(_with_mount_for_backups(spec, sent, project, carried))
         add_recreation(spec, project, volume, mount, section.warnings)
     container.mounts.extend(scratch)
+
+
+def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMount]:
+    """Yield the writable form of the converted services' folders. It takes only the room that they have left."""
+    for sent in carried.sent:
+        mounts = mounts_for(sent, carried, _data_folders(project, carried))
+        if not mounts and sent.remark is not None:
+            sent.remark()
+        yield from mounts
+
+
+def _with_mount_for_backups(spec: ServiceSpec, sent: SentBind, project: Project, carried: CarriedFiles) -> SentBind:
+    """Give the spec the writable form at once if it has a backup policy for the path, which needs a mount."""
+    has_policy = any(backup.path == sent.bind.target for backup in spec.backups)
+    if not (has_policy and sent.replaced):
+        return sent
+    for mount in mounts_for(sent, carried, _data_folders(project, carried))[:1]:
+        put_in(spec.task.container, mount)
+    return sent._replace(replaced=[sent.bind.target])
 
 
 def node_folder_warnings(specs: Iterable[ServiceSpec]) -> Iterator[str]:
@@ -114,40 +140,53 @@ def _mount_from_project(
     folder: Path,
     mounted: set[str],
     stays: bool,
-) -> None:
+) -> SentBind | None:
     """Turn the bind of a relative path into a volume or sent files, with the folders for data that lie inside it."""
     source, data_folders = Path(mount.source), _data_folders(project, carried)
-    inside, read_only = list(data_folders.inside(source, mount.target, mounted)), mount.read_only
+    bind = ProjectBind(source, mount.target, frozenset(mounted), mount.read_only, mount.bind_any_node)
+    inside = list(data_folders.inside(source, mount.target, mounted))
     place.warnings.attempt(partial(_require_sent, mount, carried, data_folders, place))
+    references: list[ConfigReference] = []
+    remark = None
     if source in data_folders.volumes:
         _replace_by_volume(mount, carried, folder, place)
     else:
-        spec.task.container.configs.extend(_carry(mount, carried, folder, place, mounted, stays=stays))
+        mount.bind_create_source = False  # an empty folder cannot stand for the user's files
+        if not stays:
+            references, remark = _carry(mount, carried, folder, place, mounted)
+    spec.task.container.configs.extend(references)
     # The whole project is mounted for its code: every service's data would tie all of them to one node.
     can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
     for name, target in inside:
-        if can_nest:
-            _nest(carried, spec, mount, _folder_volume(carried, name, target, read_only=read_only), place)
+        is_only_writer = not (mount.source or bind.read_only) and data_folders.is_only_read(name)
+        if can_nest or is_only_writer:
+            _nest(carried, spec, mount, _folder_volume(carried, name, target, read_only=bind.read_only), place)
         else:
             place.warnings.add(place.position, f"does not show the data of the volume {name} at {target}.")
+    if stays and source not in data_folders.volumes:
+        return None
+    return SentBind(spec.annotations.name, bind, [file.target.name for file in references], remark)
 
 
 def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
     """Return those of all services, so that a service's mounts do not depend on which others are deployed."""
     if carried.data_folders is None:
         mounted: dict[Path, str] = {}
-        written: set[Path] = set()
+        binds: list[ProjectBind] = []
         unreported = Warnings(project.document)  # a service's own conversion reports its problems
         for short, service in project.defined.items():
             with suppress(ComposeError):
-                for volume in long_volumes(Section(service, ("services", short), unreported)):
+                volumes = long_volumes(Section(service, ("services", short), unreported))
+                targets = frozenset(str(volume.keys.get("target")) for volume in volumes)
+                for volume in volumes:
                     folder = folder_of(project, Section(volume.keys, volume.position, unreported))
                     if str(volume.keys.get("type")).lower() == "bind" and folder is not None:
                         path = Path(project.absolute(str(volume.keys.get("source", ""))))
                         mounted[path] = carried.volume_for(path, folder)
-                        if not volume.keys.get("read_only"):
-                            written.add(path)
-        carried.data_folders = DataFolders(mounted, carried.files, written)
+                        read_only = bool(volume.keys.get("read_only"))
+                        binds.append(ProjectBind(path, str(volume.keys.get("target")), targets, read_only))
+        written = {bind.source for bind in binds if not bind.read_only}
+        carried.data_folders = DataFolders(mounted, carried.files, written, binds)
     return carried.data_folders
 
 
@@ -174,16 +213,13 @@ def _nest(carried: CarriedFiles, spec: ServiceSpec, outer: Mount, inner: Mount, 
 
 
 def _carry(
-    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: set[str], *, stays: bool
-) -> list[ConfigReference]:
+    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: set[str]
+) -> tuple[list[ConfigReference], Callable[[], None] | None]:
     """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied.
 
-    What `stays` is written to by a task on a certain node, and is a path of that node.
+    Also return what tells the user the limits of this read-only form.
     """
     source = Path(mount.source)
-    mount.bind_create_source = False  # an empty folder cannot stand for the user's files
-    if stays:
-        return []
     references = carried.carry(source, mount.target, folder, mounted)
     takes_new_files = references is not None and not carried.files.is_file(source)
     if references is None:
@@ -194,13 +230,14 @@ def _carry(
                 carried.files.node_path(mount.source)
             except ValueError:
                 raise place.error(f"{source} {reason}; write an absolute path of the nodes") from reason
-            place.warnings.add(place.position, f"{reason}: {source} must exist on the node of each task.")
-            return []
-    if not mount.read_only:
-        loss = " Files added there are lost with the container." if takes_new_files else ""
-        place.warnings.add(place.position, f"is sent to the nodes; containers see it read-only.{loss}")
+            text = f"{reason}: {source} must exist on the node of each task."
+            return [], partial(place.warnings.add, place.position, text)
+    loss = " Files added there are lost with the container." if takes_new_files else ""
+    say = place.warnings.add if takes_new_files and not mount.bind_any_node else place.warnings.note
+    remark = partial(say, place.position, f"is sent to the nodes; containers see it read-only.{loss}")
+    is_expected = mount.read_only
     mount.Clear()
-    return references
+    return references, None if is_expected else remark
 
 
 def _require_sent(mount: Mount, carried: CarriedFiles, folders: DataFolders, place: Section) -> None:

@@ -1,26 +1,67 @@
 """Folders for data that lie inside other mounted folders of the project: `./data/uploads` in `./data`."""
 
 import posixpath
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from swarm_api.compose.file_source import FileSource
 from swarm_api.spec.host_paths import with_parents
 from swarm_api.spec.project_folders import is_ignored
 
 
+class ProjectBind(NamedTuple):
+    """A service's mount of a path of the project."""
+
+    source: Path
+    target: str
+    targets: frozenset[str]  #: of all mounts of the service
+    read_only: bool
+    takes_any_node: bool = False
+
+
+class SentBind(NamedTuple):
+    """Such a mount of a service that is being deployed."""
+
+    service: str
+    bind: ProjectBind
+    replaced: list[str]  #: the targets of the configs in its read-only form
+    remark: Callable[[], None] | None  #: says what the user has to know if that form stays
+
+
 class DataFolders:
     """Those of a project's mounted folders that containers are to fill, each of which becomes a volume."""
 
-    def __init__(self, mounted: Mapping[Path, str], files: FileSource, written: Collection[Path] = ()) -> None:
+    def __init__(
+        self,
+        mounted: Mapping[Path, str],
+        files: FileSource,
+        written: Collection[Path] = (),
+        binds: Iterable[ProjectBind] = (),
+    ) -> None:
         """`mounted` has the name of the volume for each relative path of the project's services."""
         expected = {parent for path in mounted for parent in (path, *path.parents)}
+        self.names = mounted
         self.volumes = {path: name for path, name in mounted.items() if is_empty(path, files, expected)}
+        self.written = frozenset(written)
         self._written = self.volumes.keys() & written
-        self._inside: dict[Path, list[Path]] = {}
-        for path in sorted(self.volumes):
-            for parent in path.parents:
-                self._inside.setdefault(parent, []).append(path)
+        self._inside = _by_parent(self.volumes)
+        self._sent_inside = _by_parent(path for path in mounted.keys() - self.volumes if not files.is_file(path))
+        self._binds: dict[Path, list[ProjectBind]] = {}
+        for bind in binds:
+            self._binds.setdefault(bind.source, []).append(bind)
+
+    def binds_of(self, source: Path) -> list[ProjectBind]:
+        """Return the mounts of this path, by all services."""
+        return self._binds.get(source, [])
+
+    def sent_inside(self, source: Path) -> list[Path]:
+        """Return the mounted folders with files that lie inside this one."""
+        return self._sent_inside.get(source, [])
+
+    def is_only_read(self, name: str) -> bool:
+        """Say whether no service writes to this volume by a mount of its own."""
+        return all(self.volumes[path] != name for path in self._written)
 
     def is_filled(self, source: Path) -> bool:
         """Say whether a service writes to this folder, or to a folder for data in it or around it."""
@@ -32,6 +73,14 @@ class DataFolders:
             place = posixpath.join(target, path.relative_to(source))
             if next((parent for parent in with_parents(place) if parent in targets), target) == target:
                 yield self.volumes[path], place
+
+
+def _by_parent(paths: Iterable[Path]) -> dict[Path, list[Path]]:
+    inside: dict[Path, list[Path]] = {}
+    for path in sorted(paths):
+        for parent in path.parents:
+            inside.setdefault(parent, []).append(path)
+    return inside
 
 
 def is_empty(source: Path, files: FileSource, expected: Collection[Path] = ()) -> bool:

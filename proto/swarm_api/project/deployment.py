@@ -48,6 +48,8 @@ def deploy(
     if pull:
         project = with_settings(project, {}, "always")
     conversion = convert(project, stack, prune=prune, dry_run=dry_run)
+    if _needs_0_5(conversion.request) and not client.connection.has_version(Release(0, 5)):
+        conversion = convert(project, stack, prune=prune, dry_run=dry_run, keeps_writes=False)
     if part_names(conversion.request.services) and not client.connection.has_version(Release(0, 3)):
         conversion = convert(project, stack, prune=prune, dry_run=dry_run, may_archive=False)
     for warning in conversion.warnings:
@@ -65,6 +67,10 @@ def deploy(
     if builds := declare_builds(client, conversion, progress, build=build):
         list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
     return client.stacks.deploy(request)
+
+
+def _needs_0_5(request: DeployStackRequest) -> bool:
+    return bool(request.folder_mounts) or not all(config.data for config in request.configs)
 
 
 def declare_builds(client: Client, conversion: Conversion, progress: Progress, *, build: bool | None) -> list[Build]:

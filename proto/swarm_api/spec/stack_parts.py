@@ -12,7 +12,7 @@ from swarm_api.control_pb2 import DeployStackRequest, RemoveStackRequest
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, name_in_file
 from swarm_api.objects_pb2 import Service, Volume
-from swarm_api.spec.project_folders import is_folder_volume, path_digest
+from swarm_api.spec.project_folders import is_folder_volume, path_digest, volume_pattern
 from swarm_api.spec.templates import as_pattern
 from swarm_api.spec.written_data import common_data, describe_data, written_data
 from swarm_api.specs_pb2 import ServiceSpec
@@ -139,7 +139,7 @@ def stands_for_folder(volume: Volume) -> bool:
 def mounted_by(specs: Iterable[ServiceSpec]) -> Callable[[str], bool]:
     """Return a test for whether one of the services mounts a volume, or has a template that may become its name."""
     mounts = (mount for spec in specs for mount in spec.task.container.mounts)
-    return _matching(mount.source for mount in mounts if mount.type == Mount.TYPE_VOLUME)
+    return _matching(volume_pattern(mount) for mount in mounts if mount.type == Mount.TYPE_VOLUME)
 
 
 def orphans_of(request: DeployStackRequest, members: Iterable[Service]) -> list[Service]:

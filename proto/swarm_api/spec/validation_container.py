@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from swarm_api.addresses import is_ip
 from swarm_api.images.image_names import DIGEST
 from swarm_api.spec.archives import MAX_MOUNTED_PARTS, archives_of
+from swarm_api.spec.project_folders import is_folder_volume
 from swarm_api.spec.templates import TemplateError, sample
 from swarm_api.spec.validation_common import MAX_TEXT_LENGTH, duration_problems
 from swarm_api.specs_pb2 import ContainerSpec
@@ -125,6 +126,10 @@ def _mounts(spec: ContainerSpec) -> Iterator[str]:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a source; it has none."
         if mount.inherited:
             yield f"task.container.mounts calls {mount.target} inherited, which only the cluster does; leave that out."
+        if mount.project_folder and not _is_folder_of_project(mount):
+            yield f"task.container.mounts has a project_folder at {mount.target} that no deploy has made; leave it out."
+        if not all(map(_NUMBER.fullmatch, filter(None, (mount.volume_owner.uid, mount.volume_owner.gid)))):
+            yield f"task.container.mounts names an owner for {mount.target}; use numbers."
         if mount.tmpfs_size_bytes < 0:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a negative size."
         for option in mount.tmpfs_options:
@@ -136,6 +141,12 @@ def _mounts(spec: ContainerSpec) -> Iterator[str]:
     for target, count in Counter(mount.target.rstrip("/") for mount in spec.mounts).items():
         if count > 1 and target:
             yield f"task.container.mounts mounts {count} things at {target}."
+
+
+def _is_folder_of_project(mount: Mount) -> bool:
+    if mount.type != Mount.TYPE_VOLUME or mount.source or mount.volume_driver or mount.volume_driver_opts:
+        return False
+    return bool(VOLUME_NAME.fullmatch(mount.project_folder)) and is_folder_volume(mount.project_folder)
 
 
 def _files(spec: ContainerSpec) -> Iterator[str]:

@@ -29,6 +29,7 @@ HARMLESS: set[str] = {
     "ImageOnNode.is_pulled",  # only nodes set it
     "Standalone.default_network",  # only the manager sets it
     "BackupPolicy.never_tested",  # the previous release has no default tests
+    "DeployStackRequest.folder_mounts",  # the specs have the form that it knows
     "UpdateConfig.only_pauses",  # it never does more than pause
     "RestoreBackupsRequest.together",  # it does so anyway
     "RestoreBackupsRequest.last_good",  # likewise

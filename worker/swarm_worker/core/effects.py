@@ -29,6 +29,7 @@ class Start:
     task_id: str
     container_id: str
     standalone: Task | None = None  # its files are made again if a reboot has taken them
+    with_files: Task | None = None  # the files of its project go into its volumes first
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,6 +57,7 @@ class Container:
     interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
     written_binds: frozenset[str] = frozenset()  # their targets
+    unsent_files: tuple[str, ...] = ()  # only in the answer to its start: see ContainerStatus
     since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)

@@ -133,6 +133,7 @@ class Machine:
             record.unlisted_container_id = status.container.container_id
         record.unready = status.unready
         record.written_binds = frozenset(status.container.written_binds)
+        record.unsent_files = tuple(status.container.unsent_files)
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
         if status.container.HasField("sockets"):  # the saved ports may be older than those that the manager keeps
@@ -218,6 +219,7 @@ class Machine:
                 standalone.take_answer(record, event.step, event.container)
             else:
                 record.container = _newer(record.container, event.container)
+            record.unsent_files = record.unsent_files or event.container.unsent_files
             record.note_volumes(event.container.anonymous_volumes, event.container.written_binds)
         return self._plan([event.task_id])
 

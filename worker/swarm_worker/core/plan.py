@@ -36,6 +36,7 @@ from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.spec._first_start import works_on_local_data
+from swarm_api.spec.archives import archives_of
 from swarm_api.spec.networks import uses_host_network
 from swarm_api.states import UNHEALTHY_IN_0_1, was_given_files
 from swarm_api.types_pb2 import TaskState
@@ -166,7 +167,8 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
     if _may_start(record, context):
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
         record.current_step, record.started = Step.START, True
-        record.pending_effects.append(Start(record.task.id, container.id))
+        with_files = record.task if archives_of(record.task.spec.container) else None
+        record.pending_effects.append(Start(record.task.id, container.id, with_files=with_files))
 
 
 def _may_start(record: TaskRecord, context: NodeContext) -> bool:

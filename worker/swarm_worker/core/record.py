@@ -81,6 +81,7 @@ class TaskRecord:
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     written_binds: frozenset[str] = frozenset()  # their targets
+    unsent_files: tuple[str, ...] = ()
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
@@ -191,6 +192,8 @@ class TaskRecord:
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
         if self.written_binds:
             status.container.written_binds.extend(sorted(self.written_binds))
+        if self.unsent_files:
+            status.container.unsent_files.extend(self.unsent_files)
         status.interrupted = self.interrupted
         status.disconnected = self.disconnected
         if self.image_refused:

@@ -22,8 +22,10 @@ from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
 from swarm_api.spec.host_paths import canonical
 
 from swarm_worker.core.events import AnonymousVolume, Container, VolumesWritten
+from swarm_worker.engine.folder_volumes import folder_volumes
 from swarm_worker.engine.parse import Json
 from swarm_worker.engine.written_binds import Bind, binds_of
+from swarm_worker.volumes.sent_list import FolderVolume
 
 _MARK = "written"
 _FILLED = "filled"  # as old as the first look at a standalone container, which precedes any `docker cp`
@@ -123,7 +125,7 @@ class _Unwritten:
 
     task_id: str
     volumes: list[_Candidate]
-    binds: list[Bind]
+    binds: list[Bind | FolderVolume]
     due_s: float = 0.0
 
 
@@ -139,7 +141,8 @@ class AnonymousVolumeWatch:
 
     def add(self, container: Container, inspected: Json) -> Container:
         """Return the container with its volumes and binds as they are now, and watch them if it runs."""
-        candidates, binds = list(_candidates(inspected)), list(binds_of(inspected))
+        candidates = list(_candidates(inspected))
+        binds: list[Bind | FolderVolume] = [*binds_of(inspected), *folder_volumes(inspected)]
         if not (candidates or binds):
             return container
         with self._lock:

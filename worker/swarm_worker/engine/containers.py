@@ -20,6 +20,7 @@ from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.engine.early_checks import with_early_checks
 from swarm_worker.engine.first_network import despite_lost_first_network
+from swarm_worker.engine.folder_volumes import deleting_unwritten, giving_owners
 from swarm_worker.engine.images import DockerImages, id_start
 from swarm_worker.engine.log_settings import EngineLogSettings
 from swarm_worker.engine.mac_addresses import correct_mac_addresses
@@ -69,6 +70,10 @@ class DockerRuntime:
 
     def create(self, order: CreateOrder) -> Container:
         """See `Runtime.create`."""
+        with giving_owners(self._api, order.task.spec.container):
+            return self._create_for(order)
+
+    def _create_for(self, order: CreateOrder) -> Container:
         name = naming.container_name(order.task)
         body = self._body(order)
         try:
@@ -185,8 +190,10 @@ class DockerRuntime:
     def remove(self, container_id: str) -> None:
         """See `Runtime.remove`."""
         with contextlib.suppress(NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
-            kept, disposable = split_by_data(client.inspect_container(container_id))
-            client.remove_container(container_id, v=not kept, force=True)
+            inspected = client.inspect_container(container_id)
+            kept, disposable = split_by_data(inspected)
+            with deleting_unwritten(self._api, inspected):
+                client.remove_container(container_id, v=not kept, force=True)
             if kept:
                 for name in disposable:
                     client.remove_volume(name)

@@ -132,6 +132,7 @@ def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> 
             *(
                 {"Type": "bind", "Source": str(file.source), "Target": file.target, "ReadOnly": True}
                 for file in order.files
+                if not any(mount.target == file.target and mount.type == Mount.TYPE_VOLUME for mount in mounts)
             ),
         ],
         "Privileged": spec.privileged,

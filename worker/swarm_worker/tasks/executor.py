@@ -8,6 +8,7 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import Protocol, TypeVar
 from weakref import WeakValueDictionary
 
@@ -35,6 +36,7 @@ from swarm_worker.core.events import (
 )
 from swarm_worker.tasks.binds import provide_sources, refuse_detours
 from swarm_worker.tasks.files import TaskFiles
+from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes, without_unfilled_volumes
 from swarm_worker.tasks.resolv_conf import node_domains, resolv_conf
 from swarm_worker.tasks.runtime import (
     CreateOrder,
@@ -168,6 +170,7 @@ class TaskExecutor:
     async def order_for(self, task: Task) -> CreateOrder:
         """Write the secrets and configs of such a task, and pin its binds."""
         values = values_of(task, self._node_id, await self._node())
+        without_unfilled_volumes(task.spec.container)
         return await self._run_in(self._starts, self._order, task, values)
 
     async def resync(self) -> None:
@@ -225,6 +228,7 @@ class TaskExecutor:
         values = values_of(assigned, self._node_id, node)
         task = _expand_templates(assigned, values)
         await self._run_in(self._starts, _prepare_binds, assigned, task, node.hostname)
+        task = with_folder_volumes(task, node)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)
@@ -323,7 +327,15 @@ class TaskExecutor:
     async def _start(self, start: effects.Start) -> Container:
         if start.standalone is not None:
             await self._renew_files(start.standalone)
-        return await self._run_in(self._starts, self._runtime.start, start.container_id)
+        unsent = () if start.with_files is None else await self._fill_folders(start.with_files)
+        started = await self._run_in(self._starts, self._runtime.start, start.container_id)
+        return replace(started, unsent_files=unsent)
+
+    async def _fill_folders(self, task: Task) -> tuple[str, ...]:
+        node = await self._node()
+        return await self._run_in(
+            self._starts, fill_folders, task, node, lambda key: self._content(key).data, self._runtime.volume_folder
+        )
 
     async def _reconfigure(self, task: Task, container_id: str) -> Container:
         return await self._run_in(self._starts, self._runtime.reconfigure, await self._renew_files(task), container_id)

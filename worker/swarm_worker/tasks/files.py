@@ -18,7 +18,8 @@ from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.archives import archives_of, join
 from swarm_api.spec.docker_view import SOCKET_FOLDER, has_docker_view
-from swarm_api.types_pb2 import FileTarget, Mount
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import ConfigReference, FileTarget, Mount
 
 from swarm_worker.tasks import resolv_conf
 from swarm_worker.tasks.archives import add_mount_points, unpack
@@ -45,7 +46,7 @@ class TaskFiles:
     def write(self, task: Task, content: Callable[[str], bytes]) -> tuple[FileMount, ...]:
         """Write the task's files; `content` returns the bytes of a key (`secret/ID`, `config/ID`)."""
         wanted = list(_wanted(task))
-        has_archives = bool(archives_of(task.spec.container))
+        has_archives = bool(_archives_in_memory(task.spec.container))
         if not wanted and not has_archives:
             return ()
         self._create_folder()
@@ -170,14 +171,26 @@ def _wanted(task: Task) -> Iterator[tuple[str, str, FileTarget]]:
         yield CONFIG_KEY + config.config_id, str(PurePosixPath("/") / name), config.target
 
 
-def _write_archives(task: Task, folder: Path, content: Callable[[str], bytes]) -> list[FileMount]:
-    spec, roots = task.spec.container, {}
+def kinds_of_mounts(task: Task) -> dict[str, bool]:
+    """Say for each path at which the container mounts something whether that is a folder; not for archives."""
     is_folder_at = dict.fromkeys((*(path for _, path, _ in _wanted(task)), *_FILES_OF_ENGINE), False)
-    for mount in spec.mounts:
+    for mount in task.spec.container.mounts:
         source = Path(mount.source)
         is_folder_at[mount.target] = mount.type != Mount.TYPE_BIND or source.is_dir() or not source.exists()
+    return is_folder_at
+
+
+def _archives_in_memory(spec: ContainerSpec) -> dict[str, list[ConfigReference]]:
+    """Return those that do not go into a volume (`project_folders.py`)."""
+    mounted = {mount.target for mount in spec.mounts}
+    return {target: parts for target, parts in archives_of(spec).items() if target not in mounted}
+
+
+def _write_archives(task: Task, folder: Path, content: Callable[[str], bytes]) -> list[FileMount]:
+    spec, roots = task.spec.container, {}
+    is_folder_at = kinds_of_mounts(task)
     try:
-        for number, (target, parts) in enumerate(archives_of(spec).items()):
+        for number, (target, parts) in enumerate(_archives_in_memory(spec).items()):
             archive = join(content(CONFIG_KEY + part.config_id) for part in parts)
             is_folder_at[target] = archive.entries[0].is_folder
             roots[target] = folder / f"archive{number}{_FOLDER_SUFFIX if is_folder_at[target] else ''}"

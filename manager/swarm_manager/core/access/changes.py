@@ -27,6 +27,7 @@ from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
 from swarm_api.objects_pb2 import Cluster, Node, RootCa, Secret, Service, Stack, Task, User, Volume
 from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.store_pb2 import ChangeSet
@@ -239,8 +240,8 @@ def volume_patterns(task: TaskSpec) -> Iterator[str]:
     A template may become anything.  No name contains `*`, so only a pattern's `*` matches it.
     """
     for mount in task.container.mounts:
-        if mount.type == Mount.TYPE_VOLUME and mount.source:
-            yield as_pattern(mount.source)
+        if mount.type == Mount.TYPE_VOLUME and (mount.source or mount.project_folder):
+            yield volume_pattern(mount)
 
 
 def _created(change_set: ChangeSet, object_id: str) -> Stored | None:

@@ -12,7 +12,7 @@ from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
 from swarm_api.spec.host_paths import canonical, data_folder, data_name
-from swarm_api.spec.templates import as_pattern
+from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
@@ -236,7 +236,5 @@ def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
         yield Mount(type=Mount.TYPE_VOLUME, target=volume.anonymous.target)
     for mount in service.spec.task.container.mounts:
         is_volume = mount.type == Mount.TYPE_VOLUME and not is_folder(volume)
-        if data_folder(mount) == name_of(volume) or (
-            is_volume and fnmatchcase(name_of(volume), as_pattern(mount.source))
-        ):
+        if data_folder(mount) == name_of(volume) or (is_volume and fnmatchcase(name_of(volume), volume_pattern(mount))):
             yield mount

@@ -2,20 +2,25 @@
 
 from fnmatch import fnmatchcase
 
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.spec.templates import as_pattern
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import ExpectedData, Mount
 
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 
 Copy = Volume.NodeData
 #: The node does not have what the state says, so no task gets the volume there.
 BLOCKED = frozenset({Copy.STATE_MISSING, Copy.STATE_OCCUPIED})
+
+_by_project_folder = Lookup(VOLUME, lambda volume: filter(None, [folder_of_volume(name_of(volume))]))
 
 
 def checks_data(view: View) -> bool:
@@ -30,6 +35,8 @@ def copy_on(volume: Volume | None, node_id: str) -> Copy | None:
 
 def records_of(view: View, mount: Mount) -> list[Volume]:
     """Return what the state has of the mount's volume or folder; for a template, of each name that it may become."""
+    if mount.project_folder and not mount.source:
+        return _by_project_folder.find(view, mount.project_folder)
     return records_named(view, mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount))
 
 
@@ -74,6 +81,13 @@ def expectation(name: str, copy: Copy) -> ExpectedData:
 def copies_of(view: View, volume: Volume | None) -> list[Copy]:
     """Return the copies that count: all but those of removed nodes that never held data."""
     return [copy for copy in volume.data if copy.node_id in view.nodes or holds_data(copy)] if volume else []
+
+
+def folder_copies_by_age(view: View, folder: str, *, unclaimed: bool = False) -> list[tuple[Volume, Copy]]:
+    """Return the claimed copies of a project's folder with their volumes, the oldest first."""
+    volumes = (volume for volume in _by_project_folder.find(view, folder) if not is_removed(volume))
+    copies = [(volume, copy) for volume in volumes for copy in copies_of(view, volume) if copy.users or unclaimed]
+    return sorted(copies, key=lambda found: (ns(found[1].created_at), found[0].id, found[1].node_id))
 
 
 def place_of(view: View, copy: Copy) -> str:

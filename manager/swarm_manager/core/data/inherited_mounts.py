@@ -11,6 +11,7 @@ from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
@@ -47,7 +48,7 @@ def slot_of(view: View, volume: Volume) -> tuple[int, str]:
 def mount_over(container: ContainerSpec, target: str) -> Mount | None:
     """Return the mount that leaves no room for an anonymous volume at this path."""
     there = (mount for mount in container.mounts if canonical(mount.target) == target)
-    return next((mount for mount in there if mount.source or mount.type != Mount.TYPE_VOLUME), None)
+    return next((mount for mount in there if volume_pattern(mount) or mount.type != Mount.TYPE_VOLUME), None)
 
 
 def inherit(task: Task, volumes: Iterable[Volume]) -> None:

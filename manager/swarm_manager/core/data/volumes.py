@@ -56,6 +56,7 @@ from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 
 
 def node_with_folders(view: View, task: Task) -> str:
@@ -114,6 +115,9 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies of a volume that only other services have made."""
     found = _named_copies(view, task, mount)
+    if mount.project_folder:  # its own replicas share it too
+        claimed = [(name, copy) for name, copy in found if copy.users] if task.slot else []
+        return sorted(claimed, key=lambda one: ns(one[1].created_at))[:1]
     makes_its_own = any(maker_of(copy) == task.service_annotations.name for _, copy in found)
     makes_its_own = makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found))
     return [] if makes_its_own or all(_is_abandoned(view, name, copy) for name, copy in found) else found

@@ -48,7 +48,8 @@ class _FileSystem:
             return _Backing(mount, f"the node's {canonical(f'{mount.source}/{rest}')}")
         if mount.type != Mount.TYPE_VOLUME:
             return _Backing(mount, "a tmpfs" if mount.type == Mount.TYPE_TMPFS else f"the image {mount.source}")
-        volume = f"the volume {mount.source}" if mount.source else "an anonymous volume"
+        name = mount.source or mount.project_folder
+        volume = f"the volume {name}" if name else "an anonymous volume"
         inner = canonical(f"{mount.volume_subpath}/{rest}")
         return _Backing(mount, volume if inner == "/" else f"{inner} of {volume}")
 
@@ -65,16 +66,27 @@ def hidden_data(view: View, service: str, old: ContainerSpec, new: ContainerSpec
         had, gets = before.at(path), after.at(path)
         if had.mount is None:
             is_hidden = before.has_sent_files(path) and not after.has_sent_files(path)
+        elif had.mount.project_folder and had.text == gets.text and not has_data(view, had.mount):
+            is_hidden = before.has_sent_files(path) and not after.has_sent_files(path)  # the folder is missing now
+            had = _Backing(None, _SENT_FILES)
         else:
             is_hidden = had.text != gets.text and _holds_data(view, service, had.mount)
         if is_hidden:
-            cause = " (a folder of the project is a volume only while it is missing or empty)"
-            hint = cause if _SENT_FILES in (had.text, gets.text) or _is_same_folder(had.mount, gets.mount) else ""
-            yield f"At {path}, service {service} gets {gets.text} in place of {had.text}{hint}."
+            yield f"At {path}, service {service} gets {gets.text} in place of {had.text}{_cause(had, gets)}."
+
+
+def _cause(had: _Backing, gets: _Backing) -> str:
+    if had.text == _SENT_FILES:
+        return " (the folder of the project is missing or empty)"
+    if gets.text == _SENT_FILES or _is_same_folder(had.mount, gets.mount):
+        return " (a folder of the project is a volume only while it is writable, and small enough to be sent)"
+    return ""
 
 
 def _is_same_folder(volume: Mount | None, bind: Mount | None) -> bool:
-    return volume is not None and bind is not None and is_volume_for(volume.source, bind.source)
+    return (
+        volume is not None and bind is not None and is_volume_for(volume.source or volume.project_folder, bind.source)
+    )
 
 
 def data_left_behind(
@@ -115,6 +127,8 @@ def _holds_data(view: View, service: str, mount: Mount) -> bool:
     if mount.type == Mount.TYPE_BIND:
         is_for_data = bool(data_folder(mount)) and (not mount.read_only or has_data(view, mount))
         return is_for_data and may_have_run(view, service)
+    if mount.project_folder:
+        return has_data(view, mount)
     if mount.type != Mount.TYPE_VOLUME or not mount.source or is_of_one_task(mount):
         return False
     if mount.volume_driver_opts.get("type") == "tmpfs":

@@ -40,8 +40,8 @@ def with_kept_files(
                 if nested.service == name and not nested.outer_volume and is_below(nested.mount.target, bind.target):
                     kept.nested_mounts.remove(nested)
             findings.warnings.append(
-                f"At {bind.target}, service {name} keeps the node's {bind.source}; --allow-mount-changes mounts a "
-                "read-only copy of your files instead."
+                f"At {bind.target}, service {name} keeps the node's {bind.source}; --allow-mount-changes sends your "
+                "files instead."
             )
         service = view.named(SERVICE, name)
         if service is not None and _keep_root(service.spec.task.container, new):

@@ -16,6 +16,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service, uses_host_network
+from swarm_api.spec.project_folders import open_folders
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ServiceSpec
@@ -24,6 +25,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NetworkAttachmentConfig, PortConfig
 
 from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.orchestrate.retiring import give_way
 from swarm_manager.core.orchestrate.spec_changes import host_ports_of, is_replacing, is_switched_off
 from swarm_manager.core.quotas import quotas_of
@@ -210,7 +212,9 @@ def _takes_data(view: View, pruned: Service, had: ServiceSpec, spec: ServiceSpec
     if common_data(written_data(gained.task), written_data(pruned.spec.task)):
         return True
     anonymous = (name_of(volume) for volume in view.volumes.values() if volume.anonymous.service == name_of(pruned))
-    if any(map(mounted_by([gained]), (*_written_volumes(pruned.spec), *anonymous))):
+    folders = (mount for mount in open_folders(pruned.spec.task.container) if not mount.read_only)
+    of_folders = (name_of(volume) for mount in folders for volume in records_of(view, mount))
+    if any(map(mounted_by([gained]), (*_written_volumes(pruned.spec), *anonymous, *of_folders))):
         return True
     return bool(_written_volumes(pruned.spec)) and any(map(mounted_by([pruned.spec]), _written_volumes(gained)))
 

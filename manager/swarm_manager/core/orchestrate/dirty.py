@@ -8,7 +8,7 @@ replaces, an update, or a service that depends on its own.
 from collections.abc import Container, Iterable
 
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME, name_of
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_BACKUP_SERIES,
     OBJECT_KIND_BACKUP_TARGET,
@@ -28,6 +28,7 @@ from swarm_api.releases import cluster_version
 from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.states import is_folder, is_standalone
 from swarm_api.types_pb2 import (
     NODE_STATE_READY,
@@ -42,6 +43,7 @@ from swarm_manager.core.data.claims import claims_on
 from swarm_manager.core.data.copies import BLOCKED
 from swarm_manager.core.data.folders import holds_slots
 from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
+from swarm_manager.core.data.project_folders import services_with
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
@@ -90,6 +92,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(event.old.spec.node_id)  # its tasks may count as available again
         if isinstance(event.new, Volume) and is_folder(event.new):
             dirty |= _newly_placed(view, event.old if isinstance(event.old, Volume) else Volume(), event.new)
+        if isinstance(event.new, Volume) and (folder := folder_of_volume(name_of(event.new))):
+            dirty.update(service.id for service in services_with(view, folder))
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):

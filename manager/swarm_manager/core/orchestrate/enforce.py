@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import (
     NodeState,
 )
 
+from swarm_manager.core.data.project_folders import lacks_written_folder
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.given_files import is_irreplaceable
@@ -104,6 +105,8 @@ class NodeRules:
         if node.HasField("reboot") and task.id in node.reboot.moving_task_ids:
             return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):
+            return Stay.MUST_LEAVE
+        if view.volumes and lacks_written_folder(view, task):
             return Stay.MUST_LEAVE
         return Stay.MUST_LEAVE if self.is_parted(view, task) else Stay.MAY_STAY
 

@@ -8,11 +8,13 @@ from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, SpecRevision, Task,
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.project_folders import open_folders
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.data.mounts import has_local_data
+from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
 from swarm_manager.core.orchestrate.data_waits import awaits_writer
 from swarm_manager.core.orchestrate.parted_tasks import networks_to_join, own_networks
@@ -140,12 +142,18 @@ class ServiceReconciler:
         """Whether the service has data on its nodes, also in anonymous volumes."""
         spec = self.service.spec.task
         targets = (target for of_slot in self.anonymous_volumes.values() for target in of_slot)
-        return has_local_data(spec) or any(mount_over(spec.container, target) is None for target in targets)
+        if has_local_data(spec) or has_written_folders(self.txn, self.service):
+            return True
+        return any(mount_over(spec.container, target) is None for target in targets)
 
     def next_spec(self, slot: Slot, side: Service) -> TaskSpec:
         """Return the spec that a new task of the slot would get from this side of a canary."""
         task = Task(spec=side.spec.task)
         inherit(task, self.anonymous_volumes.get(slot.key, {}).values())
+        if open_folders(task.spec.container):
+            task.service_id, (task.slot, task.node_id) = side.id, slot.key
+            task.service_annotations.CopyFrom(side.spec.annotations)
+            inherit_folders(self.txn, task)
         return task.spec
 
     def release_of(self, task: Task) -> bytes:
@@ -219,6 +227,7 @@ class ServiceReconciler:
         task.slot, task.node_id = slot.key
         if volumes := self.anonymous_volumes.get(slot.key):
             inherit(task, volumes.values())
+        inherit_folders(txn, task)
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.hostnames import record_hostnames
 from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
+from swarm_manager.core.orchestrate.project_folders import keep_project_folders
 from swarm_manager.core.orchestrate.proofs import judge_proofs, withhold_traffic
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
@@ -41,6 +42,7 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
     keep_anonymous_volumes(txn, service_id)
+    keep_project_folders(txn, service_id)
     record_claims(txn, service_id)
     record_hostnames(txn, service_id)
     service = txn.services.get(service_id)

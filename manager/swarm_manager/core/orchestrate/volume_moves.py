@@ -34,6 +34,7 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.orchestrate.given_files import is_irreplaceable
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
@@ -138,6 +139,7 @@ def next_tasks(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[
             task.endpoint.CopyFrom(service.endpoint)
             key = (task.slot, "" if task.slot else source.id)
             inherit(task, (volume for volume in kept_for(view, service) if slot_of(view, volume) == key))
+            inherit_folders(view, task)
             if set(map(name_of, volumes)).intersection(local_volumes(task, source)):
                 yield service, task
 

@@ -25,6 +25,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.mounts import has_local_volumes
+from swarm_manager.core.data.project_folders import nodes_of_fellow_writers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
@@ -151,6 +152,8 @@ class _Placer:
             if preferred := preferred_node(self._txn, first.spec):
                 strategy = with_soft_rules(strategy, [lambda info: info.id == preferred])
             rules = soft_rules(first, affinities)
+            if fellows := nodes_of_fellow_writers(self._txn, first):
+                rules.append(lambda info: info.id in fellows)
             if previous := node_with_folders(self._txn, first):
                 rules.append(lambda info: info.id == previous)
             strategy = with_soft_rules(strategy, rules)

@@ -280,7 +280,7 @@ def test_a_folder_with_a_broken_link_stays_a_path_of_the_node(converted: Convert
 
 def test_a_folder_of_empty_subfolders_is_not_called_too_large(converted: Convert, tmp_path: Path) -> None:
     (tmp_path / "data" / "cache" / "pages").mkdir(parents=True)
-    (warning,) = converted("services: {web: {image: x, volumes: ['./data:/data']}}").warnings
+    (warning,) = converted("services: {web: {image: x, volumes: ['./data:/data:ro']}}").warnings
     assert f"has only empty subfolders, which are not sent to the nodes: {tmp_path}/data must exist" in warning
 
 
@@ -303,12 +303,12 @@ services:
     assert seen == {"/etc/app.conf": 0o644, "/srv/index.html": 0o644, "/srv/css/main.css": 0o644, "/srv/run.sh": 0o755}
     data = {config.annotations.name: config.data for config in result.request.configs}
     assert [data[c.config_name] for c in two.task.container.configs] == [b"a = 1"]
-    assert len(data) == 4
+    assert len(data) == 5  # the folder is also there as an archive
     volumes = {mount.target: (mount.type, mount.source) for mount in web.task.container.mounts}
     assert list(volumes) == ["/data", "/spool"]
     assert volumes["/data"][1].startswith("s_data-")
     assert problems(result.request) == []
-    assert ["read-only" in line for line in result.warnings] == [True, False, False]
+    assert ["read-only" in line for line in result.warnings] == [False, False]
 
 
 def test_a_large_folder_stays_a_path_of_the_nodes(converted: Convert, tmp_path: Path) -> None:

@@ -212,7 +212,7 @@ def test_what_a_mount_hides_does_not_keep_a_folder_from_being_sent() -> None:
     Path("app/venv").mkdir(parents=True)
     Path("app/venv/lib64").symlink_to("lib")
     files = {"app/main": "m"} | {f"app/venv/lib/{number}": "x" for number in range(60)}
-    assert [one.data for one in converted(service("volumes: ['./app:/app', /app/venv]"), files).request.configs] == [
+    assert [one.data for one in converted(service("volumes: ['./app:/app:ro', /app/venv]"), files).request.configs] == [
         b"m"
     ]
 

@@ -1,0 +1,128 @@
+"""The volume that a task gets for a writable folder of its project (`Mount.project_folder`).
+
+Theory of operation
+    Until a file is written there, each node fills a volume of its own with the project's files. The state has no
+    record of it, and the folder holds no task.
+
+    The first write is recorded as an anonymous volume's is (`orchestrate/project_folders.py`). From then on tasks
+    inherit that volume, and it is a local volume like any other. A slot gets the copy that it has claimed. Every other
+    slot *joins* the oldest copy, as all containers share the folder under docker compose. A slot that cannot run on
+    that node stays apart, and its user is warned.
+"""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.networks import shared_service
+from swarm_api.spec.project_folders import first_volume, inherit_folder, open_folders
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_STARTING, Mount, PortConfig
+
+from swarm_manager.core.data.claims import claim_of, has_claim
+from swarm_manager.core.data.copies import Copy, folder_copies_by_age, is_of_machine
+from swarm_manager.core.data.homes import homes
+from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+_by_folder = Lookup(
+    SERVICE, lambda service: filter(None, (mount.project_folder for mount in service.spec.task.container.mounts))
+)
+
+
+def services_with(view: View, folder: str) -> list[Service]:
+    """Return the services that mount this folder of their project."""
+    return _by_folder.find(view, folder)
+
+
+def inherit_folders(view: View, task: Task) -> None:
+    """Add the volumes of the written folders to a task that has no container yet."""
+    for mount in open_folders(task.spec.container):
+        if (volume := due_volume(view, task, mount)) is not None:
+            inherit_folder(task.spec.container, mount, name_of(volume))
+
+
+def due_volume(view: View, task: Task, mount: Mount) -> Volume | None:
+    """Return the written volume that the task's slot has or joins; None if it begins with the project's files."""
+    copies = folder_copies_by_age(view, mount.project_folder)
+    if not task.slot:  # the slot of a global service is its machine
+        return next((volume for volume, copy in copies if is_of_machine(view, copy, task.node_id)), None)
+    own = next((volume for volume, copy in copies if has_claim(copy, claim_of(task))), None)
+    if own is None and copies and _can_join(view, task, copies[0][1]):
+        return copies[0][0]
+    return own
+
+
+def _can_join(view: View, task: Task, copy: Copy) -> bool:
+    placement = task.spec.placement
+    service = view.services.get(task.service_id) or Service()
+    has_host_port = any(port.publish_mode == PortConfig.PUBLISH_MODE_HOST for port in task.endpoint.spec.ports)
+    is_spread = service.spec.replicated.replicas > 1 and (placement.max_replicas or has_host_port)
+    if is_spread or placement.affinities or shared_service(task.spec):
+        return False
+    node = view.nodes.get(copy.node_id)
+    constraints = parse_constraints(placement.constraints, skip_unreadable=True)
+    if node is not None and not all(rule.soft or rule.matches(node) for rule in constraints):
+        return False
+    return all(copy.node_id in nodes for _, nodes in homes(view, task))
+
+
+def shared_volume(view: View, task: Task, mount: Mount) -> Volume | None:
+    """Return the written volume that the task's container has, because another one on its node began with it too."""
+    name = first_volume(task.spec.container, mount)
+    copies = folder_copies_by_age(view, mount.project_folder)
+    return next((volume for volume, copy in copies if (name_of(volume), copy.node_id) == (name, task.node_id)), None)
+
+
+def lacks_written_folder(view: View, task: Task) -> bool:
+    """Say whether an assigned task has only the project's files, and a successor would have the written ones."""
+    if task.of_job and task.status.state >= TASK_STATE_STARTING:
+        return False
+    apart = (mount for mount in open_folders(task.spec.container) if shared_volume(view, task, mount) is None)
+    return any(due_volume(view, task, mount) is not None for mount in apart)
+
+
+def has_written_folders(view: View, service: Service) -> bool:
+    """Say whether a folder of the project that the service mounts has been written."""
+    return any(folder_copies_by_age(view, mount.project_folder) for mount in open_folders(service.spec.task.container))
+
+
+def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
+    """Return where other services may write the task's folders. On two nodes, their files would come to differ."""
+    written = {mount.project_folder for mount in open_folders(task.spec.container) if not mount.read_only}
+    if not written or view.services[task.service_id].spec.replicated.replicas > 1:
+        return set()
+    fellows = {service.id for folder in written for service in services_with(view, folder)} - {task.service_id}
+    tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
+    return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other, written)}
+
+
+def _may_write(task: Task, folders: set[str]) -> bool:
+    return any(mount.project_folder in folders and not mount.read_only for mount in task.spec.container.mounts)
+
+
+def folder_warnings(view: View, tasks: list[Task]) -> Iterator[str]:
+    """Yield a sentence for each folder in which these tasks of a service do not see all that was written."""
+    said = set()
+    for task in (task for task in tasks if task.slot and is_live(task) and is_assigned(task)):
+        for mount in (
+            mount for mount in task.spec.container.mounts if mount.project_folder and mount.target not in said
+        ):
+            if (other := _other_copy(view, task, mount)) is not None:
+                said.add(mount.target)
+                volume, copy = other
+                yield (
+                    f"At {mount.target}, service {task.service_annotations.name} on {view.name_of_node(task.node_id)} "
+                    f"does not see what was written in the volume {name_of(volume)} on "
+                    f"{view.name_of_node(copy.node_id)}. Run the services of that folder on one node; if each replica "
+                    "should have its own files, mount a named volume."
+                )
+
+
+def _other_copy(view: View, task: Task, mount: Mount) -> tuple[Volume, Copy] | None:
+    own = {other.source for other in task.spec.container.mounts} | {first_volume(task.spec.container, mount)}
+    copies = folder_copies_by_age(view, mount.project_folder, unclaimed=True)
+    others = ((volume, copy) for volume, copy in copies if name_of(volume) not in own or copy.node_id != task.node_id)
+    return next(others, None)

@@ -1,0 +1,152 @@
+"""What a node puts into the volume of a project's folder, and what it takes for a write."""
+
+import os
+
+import pytest
+from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec.archives import split
+from swarm_api.spec.project_folders import inherit_folder
+from swarm_api.types_pb2 import FileArchive, Mount
+from swarm_worker.tasks.project_folders import fill_folders
+from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, may_be_deleted
+
+PROJECT = {"main.py": "v1", "db": "seed", "lib/util.py": "util", "blank": ""}
+
+
+class Node:
+    def __init__(self, root):
+        self.folder = root / "volume/_data"
+        self.folder.mkdir(parents=True)
+        self.version = 0
+
+    def start(self, files, service="web", *, is_recorded=False, version=None, secret=""):
+        """Start a task with these files, and return those that did not arrive."""
+        archive = FileArchive()
+        owner = {"uid": os.getuid(), "gid": os.getgid()}
+        for folder in sorted({"", *map(os.path.dirname, files)}):
+            archive.entries.add(path=folder.encode(), is_folder=True, mode=0o750, **owner)
+        for path, text in files.items():
+            archive.entries.add(path=path.encode(), data=text.encode(), mode=0o640, **owner)
+        (part,) = split(archive, "shop")
+        self.version += 1
+        task = Task(service_annotations={"name": service}, spec_version={"index": version or self.version})
+        container = task.spec.container
+        container.configs.add(config_name=part.annotations.name, target={"name": "/app"}, archive_part=1)
+        mount = container.mounts.add(type=Mount.TYPE_VOLUME, target="/app", project_folder="shop_app-0123abcd")
+        if secret:
+            container.secrets.add(secret_name="key", target={"name": secret})
+        if is_recorded:
+            inherit_folder(container, mount, "shop_app-0123abcd.00000000")
+        return fill_folders(task, NodeDescription(), lambda _: part.data, lambda _: str(self.folder))
+
+    def write(self, path, text):
+        (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / path).write_text(text)
+
+    def is_written(self):
+        return FolderVolume("/app", self.folder).is_written()
+
+    def files(self):
+        found = (path for path in self.folder.rglob("*") if path.is_file() and path.name != LIST_NAME)
+        return {str(path.relative_to(self.folder)): path.read_text() for path in found}
+
+
+@pytest.fixture
+def node(tmp_path):
+    started = Node(tmp_path)
+    started.start(PROJECT)
+    return started
+
+
+def test_it_begins_with_the_projects_files_and_modes(node):
+    assert node.files() == PROJECT
+    assert sorted(path.name for path in node.folder.iterdir()) == ["blank", "db", "lib", "main.py"]
+    assert node.folder.stat().st_mode & 0o777 == 0o750
+    assert (node.folder / "db").stat().st_mode & 0o777 == 0o640
+
+
+def test_caches_times_modes_and_mount_points_are_no_data(node):
+    node.start(PROJECT, "worker", secret="/app/keys/key")
+    node.write("lib/__pycache__/util.pyc", "code")
+    node.write("server.pid", "1")
+    node.write("main.py", "v1")
+    (node.folder / "db").chmod(0o600)
+    assert (node.folder / "keys/key").exists()
+    assert may_be_deleted(node.folder)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda node: node.write("db", "rows"),
+        lambda node: node.write("uploads/installed", ""),
+        lambda node: (node.folder / "lib/util.py").unlink(),
+        lambda node: (node.folder / "link").symlink_to("db"),
+    ],
+)
+def test_any_other_change_is_kept(node, change):
+    change(node)
+    written = node.files()
+    assert not may_be_deleted(node.folder)
+    node.start(PROJECT, is_recorded=True)
+    assert node.files() == written
+
+
+def test_a_deploy_changes_only_what_no_container_has_changed(node):
+    node.write("db", "rows")
+    node.write("upload", "photo")
+    (node.folder / "main.py").chmod(0o600)
+    changed = {"main.py": "v2", "db": "of a laptop", "upload": "other", "new/file": "new", "blank": ""}
+    assert node.start(changed, is_recorded=True) == ("/app/db", "/app/upload")
+    assert node.files() == changed | {"db": "rows", "upload": "photo"}
+    assert (node.folder / "main.py").stat().st_mode & 0o777 == 0o600
+    node.start(PROJECT, is_recorded=True)
+    assert node.files() == PROJECT | {"db": "rows", "upload": "photo"}
+
+
+def test_a_written_file_outlasts_its_removal_from_the_project(node):
+    node.write("db", "rows")
+    assert node.start({"main.py": "v1"}, is_recorded=True) == ()
+    assert node.files() == {"main.py": "v1", "db": "rows"}
+
+
+@pytest.mark.parametrize(("written", "sent"), [("db-wal", "db"), ("db", "db-wal")])
+def test_the_files_of_a_database_are_never_mixed(node, written, sent):
+    node.write(written, "rows")
+    before = node.files()
+    assert node.start(PROJECT | {sent: "of a laptop"}, is_recorded=True) == (f"/app/{sent}",)
+    assert node.files() == before
+
+
+@pytest.mark.parametrize("has_run_before", [True, False])
+def test_a_service_that_was_left_out_of_a_deploy_does_not_undo_it(node, has_run_before):
+    if has_run_before:
+        node.start(PROJECT, "worker", version=1)
+    node.start(PROJECT | {"main.py": "v2"}, is_recorded=True)
+    node.start(PROJECT, "worker", is_recorded=True, version=1)
+    assert node.files()["main.py"] == "v2"
+
+
+def test_the_list_goes_with_a_copy_of_the_files(node, tmp_path):
+    node.write("db", "rows")
+    assert node.is_written()
+    other = Node(tmp_path / "other")
+    node.folder.replace(other.folder)
+    other.start(PROJECT | {"main.py": "v2"}, is_recorded=True)
+    assert other.files() == PROJECT | {"main.py": "v2", "db": "rows"}
+
+
+def test_no_link_leads_a_file_out_of_the_volume(node, tmp_path):
+    (tmp_path / "outside").mkdir()
+    (node.folder / "new").symlink_to(tmp_path / "outside")
+    node.start(PROJECT | {"new/file": "new"}, is_recorded=True)
+    assert not list((tmp_path / "outside").iterdir())
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"files": {"a": 1}}', '{"version": "x"}'])
+def test_a_damaged_list_costs_no_data(node, text):
+    node.write("db", "rows")
+    assert node.is_written()
+    node.write(LIST_NAME, text)
+    node.start(PROJECT, is_recorded=True)
+    assert node.files() == PROJECT | {"db": "rows"}

@@ -1,0 +1,80 @@
+"""The engine's side of the volumes that stand for a project's folders: their first owner, and their removal."""
+
+import os
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from swarm_api import naming
+from swarm_api.files.machine_files import on_machine
+from swarm_api.spec.host_paths import canonical
+from swarm_api.spec.project_folders import folder_of_volume
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import FileTarget
+
+from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.parse import Json
+from swarm_worker.tasks.runtime import NotFoundError, RefusedError
+from swarm_worker.volumes.sent_list import FolderVolume, may_be_deleted
+
+_removing = threading.Lock()  # a container that writes stays until the volume's fate is decided
+
+
+def _mounts(inspected: Json) -> list[Json]:
+    if naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}):
+        return []
+    return [mount for mount in inspected.get("Mounts") or () if folder_of_volume(mount.get("Name") or "")]
+
+
+def folder_volumes(inspected: Json) -> Iterator[FolderVolume]:
+    """Yield those that a started container may write."""
+    for mount in _mounts(inspected) if inspected["State"]["Status"] != "created" else ():
+        if mount["RW"]:
+            yield FolderVolume(canonical(mount["Destination"]), on_machine(mount["Source"]))
+
+
+@contextmanager
+def deleting_unwritten(api: DockerApi, inspected: Json) -> Iterator[None]:
+    """Delete the unwritten volumes of a container that the block removes, unless another container has them."""
+    if not (mounts := _mounts(inspected)):
+        yield
+        return
+    with _removing:
+        yield
+        for mount in mounts:
+            with suppress(OSError, NotFoundError, RefusedError), api.call(LONG_TIMEOUT_S) as client:
+                if may_be_deleted(on_machine(mount["Source"])):
+                    client.remove_volume(mount["Name"])
+
+
+@contextmanager
+def giving_owners(api: DockerApi, spec: ContainerSpec) -> Iterator[None]:
+    """Give the empty volumes of a container that the block creates the owners of their folders."""
+    empty = [mount for mount in spec.mounts if mount.HasField("volume_owner") and _is_empty(api, mount.source)]
+    yield
+    for mount in empty:
+        with suppress(OSError):  # the engine is on another machine
+            _give_owner(_folder(api, mount.source), mount.volume_owner, spec.user)
+
+
+def _is_empty(api: DockerApi, name: str) -> bool:
+    try:
+        return not any(_folder(api, name).iterdir())
+    except (NotFoundError, OSError):
+        return True
+
+
+def _folder(api: DockerApi, name: str) -> Path:
+    with api.call(SHORT_TIMEOUT_S) as client:
+        return on_machine(client.inspect_volume(name)["Mountpoint"])
+
+
+def _give_owner(folder: Path, owner: FileTarget, user: str) -> None:
+    """An image that has this folder for its own user keeps it so: that user could not write to another's."""
+    of_image = folder.stat().st_uid
+    uid = user.partition(":")[0]
+    if of_image and (not uid.isdecimal() or int(uid) == of_image):
+        return
+    os.chown(folder, int(owner.uid or 0), int(owner.gid or 0))
+    folder.chmod(owner.mode & 0o777)
