@@ -25,8 +25,10 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.inner_volumes import is_in_dump
 from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring, series_named
+from swarm_manager.core.data.claims import slots_of
 from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for
+from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
 from swarm_manager.core.orchestrate.hostnames import next_hostname
@@ -142,6 +144,7 @@ def _task(view: View, service: Service, covered: Covered, node: Node) -> Task:
     inherit(
         task, (volume for volume in near if volume == covered.volume or not is_made_by_load(view, volume, source_id))
     )
+    inherit_folders(view, task)
     if hostname := next_hostname(view, task, source_id, list(_restored_with(view, covered))):
         task.spec.container.hostname = hostname
     del task.spec.networks[:]
@@ -160,10 +163,8 @@ def _restored_with(view: View, covered: Covered) -> Iterator[Copy]:
 
 
 def _slot(service: Service, covered: Covered) -> int:
-    for name, _, slot in (user.partition("/") for user in covered.copy.users):
-        if name == name_of(service) and slot.isdigit():
-            return int(slot)
-    return 1 if service.spec.HasField("replicated") else 0
+    first_slot = 1 if service.spec.HasField("replicated") else 0
+    return min(slots_of(covered.copy, name_of(service)), default=first_slot)
 
 
 def _names(service: Service) -> set[str]:
