@@ -6,8 +6,8 @@ from swarm_api.control_pb2 import ListUsesRequest, ListUsesResponse
 from swarm_api.kinds import SERVICE, VOLUME, Stored, name_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.templates import as_pattern
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.control.permitted import sees, visible
@@ -54,7 +54,7 @@ def _mounted(view: View, service: Service) -> Iterator[Volume | None]:
     mounts = service.spec.task.container.mounts
     for mount in mounts:
         yield view.named(VOLUME, mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount))
-    if any(as_pattern(mount.source) != mount.source for mount in mounts):
+    if any(volume_pattern(mount) != mount.source for mount in mounts):
         is_mounted = mounted_by(specs_in_use(service))
         yield from (volume for volume in view.volumes.values() if is_mounted(name_of(volume)))
         folders = (folder for mount in filter(data_folder, mounts) for folder in records_of(view, mount))

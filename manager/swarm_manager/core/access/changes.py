@@ -147,7 +147,7 @@ def _membership_by_mounts(view: View, obj: Stored | None) -> Iterator[tuple[str,
         return
     for mount in obj.spec.task.container.mounts:
         if STACK_LABEL in mount.volume_labels:
-            given = (VOLUME.noun, mount.source, as_pattern(mount.volume_labels[STACK_LABEL]))
+            given = (VOLUME.noun, mount.source or mount.project_folder, as_pattern(mount.volume_labels[STACK_LABEL]))
             if given not in _membership(view.named(VOLUME, mount.source)):
                 yield given
 

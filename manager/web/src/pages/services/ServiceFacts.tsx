@@ -12,7 +12,8 @@ export function ServiceFacts({ row, service }: { row: ServiceRow; service: Servi
     /\s/.test(word) ? JSON.stringify(word) : word,
   );
   const mounts = container.mounts.map(
-    (mount) => `${mount.source || enumName(Mount_Type, mount.type)}:${mount.target}${mount.readOnly ? ":ro" : ""}`,
+    (mount) =>
+      `${mount.source || mount.projectFolder || enumName(Mount_Type, mount.type)}:${mount.target}${mount.readOnly ? ":ro" : ""}`,
   );
   return (
     <Card title="Settings">
