@@ -306,6 +306,15 @@ class _Chooser:
                 choice.digest = choice.warning = ""
         elif choice.digest in choice.seen.ids and not self._facts.is_on_nodes(pinned_name(self._image, choice.digest)):
             self._ask_registry()  # the last copy is gone, and no registry serves an image by its id
+        elif wish.is_deploy and not (choice.digest or wish.is_dry_run or digest_in(self._image)):
+            self._pin_late()
+
+    def _pin_late(self) -> None:
+        """Pin a service whose registry did not answer its first deploy, unless its tasks may have their image."""
+        if self._facts.is_from_registry(self._image):
+            self._warn("Another node may pull a newer image; 'swarm-cli pull' and a deploy pin it to the latest.")
+        elif not (self._facts.has_started(self._before) or self._facts.is_on_nodes(self._image)):
+            self._ask_registry()
 
     def _ask_registry(self) -> bool:
         """Take the registry's digest. Return whether it answered."""

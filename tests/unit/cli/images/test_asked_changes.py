@@ -167,3 +167,16 @@ def test_a_pull_reaches_the_nodes_of_the_service(shop: Shop) -> None:
     shop.run("pull")
     holders = [name for name, images in shop.nodes.images.items() if pinned_name("app", TWO) in images]
     assert sorted(holders) == ["n1", "n2"]
+
+
+def test_a_service_whose_first_deploy_had_no_registry_is_told_how_to_get_a_pin(shop: Shop) -> None:
+    shop.cluster.add_node("n2")
+    shop.nodes.registry.clear()
+    shop.run("up -d")
+    shop.put("app:latest", id_behind(ONE), "n2")
+    shop.nodes.pulled.add(id_behind(ONE))
+    shop.nodes.registry["app"] = TWO
+    assert "swarm-cli pull" in shop.run("up")
+    assert shop.pin == ""
+    assert "pinned" not in shop.run("pull", "up")
+    assert shop.pin == TWO
