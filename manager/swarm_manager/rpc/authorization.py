@@ -117,7 +117,7 @@ def _spell_out_error(error: ManagerError, view: View) -> None:
 
 def _as_shown(answer: Message, view: View, rule: Rule) -> Message:
     is_for_people = bool(rule.permission) and isinstance(answer, Message)
-    if is_for_people and may_name_volumes(answer.DESCRIPTOR) and has_shown_names(view):
+    if is_for_people and may_name_volumes(answer) and has_shown_names(view):
         answer = copy_of(answer)
         spell_out(view, answer, sees_volumes(view))
     if caller().is_docker_view:

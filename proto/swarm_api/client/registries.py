@@ -46,7 +46,7 @@ class Registries:
     ) -> str:
         """The image's digest now, asked with the logins of the service's namespace.
 
-        With `pull`, a manager and the service's nodes fetch it; `on_warning` is told of those that did not.
+        With `pull`, a manager and the service's nodes fetch it; `on_warning` learns of those that did not.
         """
         resolved = self._call("ResolveImage", ResolveImageRequest(service=service, image=image, pull=pull))
         for warning in resolved.warnings:

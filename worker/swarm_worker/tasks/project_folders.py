@@ -165,11 +165,11 @@ class _Volume:
         return self._task.spec_version.index >= sent.version
 
     def _fill_new(self, files: Files) -> SentList:
-        for entry in self._folder.iterdir():  # of an attempt that a power cut has ended
-            if is_real_folder(entry):
-                shutil.rmtree(entry)
+        for left in self._folder.iterdir():  # of an attempt that a power cut has ended
+            if is_real_folder(left):
+                shutil.rmtree(left)
             else:
-                entry.unlink()
+                left.unlink()
         filled_ns = (time.time_ns() - _AGE_NS) // 10**9 * 10**9
         for path, entry in files.items():
             self._write(path, entry, _state_of(path, entry), filled_ns)

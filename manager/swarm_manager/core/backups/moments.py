@@ -12,7 +12,8 @@ from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
 from swarm_manager.core.backups.restore_places import mounted_together
 from swarm_manager.core.backups.runs import tasks_with
-from swarm_manager.core.state.objects import copy_of, is_starting_on_data
+from swarm_manager.core.data.first_starts import is_starting_on_data
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 

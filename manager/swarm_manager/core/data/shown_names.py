@@ -2,7 +2,7 @@
 
 Theory of operation
     The state and all decisions know only the engine's 64 digits. Requests are looked up here, and whatever leaves a
-    manager for a person passes `spell_out`, so no sentence has to mind the difference.
+    manager for a person passes `spell_out`, so no sentence has to know the difference.
 
     A slot can have had several volumes at one path. The name means the one that the slot has now, and the others keep
     their digits: a command that is copied from a sentence must reach the volume that the sentence is about.
@@ -115,9 +115,9 @@ def in_words(view: View, sentence: str, may_see: MaySee = lambda _: True) -> str
     return _DIGITS.sub(lambda digits: shown_name(view, digits[0], may_see), sentence)
 
 
-def may_name_volumes(kind: Descriptor) -> bool:
+def may_name_volumes(message: Any) -> bool:
     """Say whether `spell_out` can change a message of this type."""
-    return bool(_fields_to_visit(kind))
+    return bool(_fields_to_visit(message.DESCRIPTOR))
 
 
 def spell_out(view: View, message: Message, may_see: MaySee = lambda _: True) -> None:

@@ -64,11 +64,10 @@ def hidden_data(view: View, service: str, old: ContainerSpec, new: ContainerSpec
     before, after = _FileSystem(old), _FileSystem(new)
     for path in sorted({*before.mounts, *after.mounts}):
         had, gets = before.at(path), after.at(path)
+        if had.mount and had.mount.project_folder and had.text == gets.text and not has_data(view, had.mount):
+            had = _Backing(None, _SENT_FILES)  # they are all that it has, and the folder may be missing now
         if had.mount is None:
             is_hidden = before.has_sent_files(path) and not after.has_sent_files(path)
-        elif had.mount.project_folder and had.text == gets.text and not has_data(view, had.mount):
-            is_hidden = before.has_sent_files(path) and not after.has_sent_files(path)  # the folder is missing now
-            had = _Backing(None, _SENT_FILES)
         else:
             is_hidden = had.text != gets.text and _holds_data(view, service, had.mount)
         if is_hidden:

@@ -17,7 +17,7 @@ from swarm_manager.core.state.snapshot import View
 def removed_replica_warnings(view: View, service: Service, replicas_before: int) -> Iterator[str]:
     """Yield a sentence for each volume or folder of which the service loses sight of a copy. It has its new spec."""
     name, replicas = name_of(service), service.spec.replicated.replicas
-    if service.pending_delete or not 0 < replicas < replicas_before:  # whoever stops a service expects no answers
+    if service.pending_delete or not 0 < replicas < replicas_before:  # a stopped service is to give no answers
         return
     nodes_by_slot = {task.slot: task.node_id for task in view.tasks_of_service(service.id).values() if is_wanted(task)}
     slots = sorted(nodes_by_slot or range(1, replicas_before + 1))

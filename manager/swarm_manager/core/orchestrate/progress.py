@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 
+from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.data.inherited_mounts import anonymous_targets
 from swarm_manager.core.data.project_folders import folder_warnings
 from swarm_manager.core.orchestrate.budget import way_past
@@ -41,15 +42,7 @@ from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.schedule.pipeline import waits_for_node
-from swarm_manager.core.state.objects import (
-    awaits_proof,
-    has_long_first_start,
-    is_assigned,
-    is_live,
-    is_proven,
-    proven_since_ns,
-    was_proven,
-)
+from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 

@@ -6,6 +6,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, PortConfig
 
+from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS, probation_ns, progress, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, monitor_ns
@@ -13,7 +14,7 @@ from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.update_failures import monitored_since_ns
 from swarm_manager.core.routes.declared import is_routed
-from swarm_manager.core.state.objects import awaits_proof, has_long_first_start, is_live, was_proven
+from swarm_manager.core.state.objects import awaits_proof, is_live, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 

@@ -21,6 +21,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, UpdateConfig
 
+from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
 from swarm_manager.core.orchestrate.handover import has_heir
@@ -29,14 +30,7 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, c
 from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import (
-    has_long_first_start,
-    is_assigned,
-    is_proven,
-    is_starting_on_data,
-    proven_since_ns,
-    was_proven,
-)
+from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 

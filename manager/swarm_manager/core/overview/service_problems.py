@@ -10,6 +10,7 @@ from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
+from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.failure_notes import failure_notes
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
@@ -21,7 +22,6 @@ from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import way_out
-from swarm_manager.core.state.objects import has_long_first_start
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 

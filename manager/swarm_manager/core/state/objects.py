@@ -9,7 +9,6 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.routing.labels._forward_auth import auth_hosts
-from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.text.enums import label
@@ -76,16 +75,6 @@ def was_proven(task: Task) -> bool:
     """Whether the task has shown that it works, whatever became of it."""
     was_running = task.status.state == TASK_STATE_RUNNING or task.status.HasField("running_since")
     return was_running and not awaits_proof(task)
-
-
-def is_starting_on_data(task: Task) -> bool:
-    """Whether the task runs on local data and has never been proven. Only a user's word may end it then."""
-    return has_started(task) and not was_proven(task) and works_on_local_data(task, task.status.container)
-
-
-def has_long_first_start(task: Task) -> bool:
-    """Whether the task fails its health check, and runs on only because it is starting on local data."""
-    return task.status.unready and not task.spec.container.healthcheck.readiness and is_starting_on_data(task)
 
 
 def proven_since_ns(task: Task) -> int:

@@ -169,7 +169,7 @@ def test_a_pull_reaches_the_nodes_of_the_service(shop: Shop) -> None:
     assert sorted(holders) == ["n1", "n2"]
 
 
-def test_a_service_whose_first_deploy_had_no_registry_is_told_how_to_get_a_pin(shop: Shop) -> None:
+def test_a_service_whose_first_deploy_had_no_registry_learns_how_to_get_a_pin(shop: Shop) -> None:
     shop.cluster.add_node("n2")
     shop.nodes.registry.clear()
     shop.run("up -d")
