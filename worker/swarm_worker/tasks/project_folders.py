@@ -7,9 +7,10 @@ import errno
 import os
 import posixpath
 import shutil
+import stat
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -34,6 +35,7 @@ from swarm_worker.volumes.staging import sync_file_system
 _MAX_NAMED = 10  # files that did not arrive; the status of a task is part of the state
 _FIRST_ENGINE_WITH_SUBPATHS = 26
 _AGE_NS = 2 * 10**9  # of the files in a new volume, so that even the earliest write has another time
+_MAX_SINGLE_SYNCS = 50  # one call for the file system is faster for more, but waits for all other programs' writes
 _PARTIAL = ".raftswarm-partial"
 #: A container has put something else in the way.
 _OBSTACLES = frozenset({errno.ENOTDIR, errno.EISDIR, errno.ENOTEMPTY, errno.EEXIST, errno.ELOOP, errno.EBUSY})
@@ -173,7 +175,7 @@ class _Volume:
         filled_ns = (time.time_ns() - _AGE_NS) // 10**9 * 10**9
         for path, entry in files.items():
             self._write(path, entry, _state_of(path, entry), filled_ns)
-        sync_file_system(self._folder)
+        self._sync(files)
         states = {key_of(path): _state_of(path, entry) for path, entry in files.items()}
         return SentList(self._release, self._task.spec_version.index, filled_ns, states)
 
@@ -184,12 +186,22 @@ class _Volume:
             paths.update(path for path, *_ in sent_list.entries(self._folder, lambda path: key_of(path) in sent.files))
         before = {path: sent.files[key_of(path)] for path in paths if key_of(path) in sent.files}
         sent.kept = []
-        for action, path in merge(before, states, self._look):
+        steps = merge(before, states, self._look)
+        for action, path in steps:
             if not self._apply(action, path, files) and path in files:
                 sent.kept.append(key_of(path))
-        sync_file_system(self._folder)
+        self._sync([path for _, path in steps])
         sent.release, sent.version = self._release, self._task.spec_version.index
         sent.files = {key_of(path): state for path, state in states.items()}
+
+    def _sync(self, paths: Collection[str]) -> None:
+        """Have these paths on the disk before the list names them: a file that a power cut spoils looks written."""
+        if len(paths) > _MAX_SINGLE_SYNCS:
+            sync_file_system(self._folder)
+            return
+        for path in {*paths, *map(posixpath.dirname, paths)}:
+            with suppress(OSError, RefusedError), self._opened(path) as handle:  # it may be gone, or a container's link
+                os.fsync(handle)
 
     def _apply(self, action: Action, path: str, files: Files) -> bool:
         """Take a step. Return False if what a container has written is in its way."""
@@ -223,7 +235,7 @@ class _Volume:
         return None
 
     def _write(self, path: str, entry: FileArchive.Entry, owner: FileState, filled_ns: int = 0) -> None:
-        """Write a file as a whole. With `filled_ns` the volume is new, and one call syncs all its files later."""
+        """Write a file as a whole. With `filled_ns` the volume is new, and its files are synced later."""
         with self._parent_of(path, create=True) as (parent, name):
             if entry.is_folder:
                 with suppress(FileExistsError):
@@ -242,13 +254,21 @@ class _Volume:
                     os.fsync(file.fileno())
             os.rename(_PARTIAL, name, src_dir_fd=parent, dst_dir_fd=parent)
 
-    def _set_owner(self, path: str, owner: FileState) -> None:
+    @contextmanager
+    def _opened(self, path: str) -> Iterator[int]:
         with self._parent_of(path) as (parent, name):
+            kind = stat.S_IFMT(os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode)
+            if kind not in (stat.S_IFREG, stat.S_IFDIR):
+                raise OSError(errno.ELOOP, "it is neither a file nor a folder")
             handle = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
             try:
-                _own(handle, owner)
+                yield handle
             finally:
                 os.close(handle)
+
+    def _set_owner(self, path: str, owner: FileState) -> None:
+        with self._opened(path) as handle:
+            _own(handle, owner)
 
     def _remove(self, path: str) -> None:
         with suppress(FileNotFoundError), self._parent_of(path) as (parent, name):
