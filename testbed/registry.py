@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 from testbed.host import Host
+from testbed.images import installed
+from testbed.images.archive import Image
 from testbed.process import run, wait_until
 
 USER = "ann"
+_OCI = "application/vnd.oci.image"
 
 
 class Registry:
@@ -60,3 +64,34 @@ class Registry:
         """The file of a manifest or a layer."""
         number = digest.partition(":")[2]
         return self._folder / "docker/registry/v2/blobs/sha256" / number[:2] / number / "data"
+
+    def publish(self, image: Image) -> None:
+        """Serve an image of `installed` under its name, which has a tag and no host.
+
+        It is written into the registry's folder, with links to its uncompressed layers, so it takes no time.
+        """
+        name, _, tag = image.name.partition(":")
+        layers = []
+        for digest in image.layers:
+            file, blob = installed.layer_file(digest), self.blob(f"sha256:{digest}")
+            blob.parent.mkdir(parents=True, exist_ok=True)
+            if not blob.exists():
+                blob.symlink_to(file)
+            size = file.stat().st_size
+            layers.append({"mediaType": f"{_OCI}.layer.v1.tar", "digest": f"sha256:{digest}", "size": size})
+        config = {"mediaType": f"{_OCI}.config.v1+json", "digest": self._store(image.config), "size": len(image.config)}
+        document = {"schemaVersion": 2, "mediaType": f"{_OCI}.manifest.v1+json", "config": config, "layers": layers}
+        manifest = self._store(json.dumps(document))
+        links = {f"_layers/{part['digest']}": part["digest"] for part in (config, *layers)}
+        links |= {f"_manifests/revisions/{manifest}": manifest, f"_manifests/tags/{tag}/current": manifest}
+        for path, target in links.items():
+            folder = self._folder / "docker/registry/v2/repositories" / name / path.replace(":", "/")
+            folder.mkdir(parents=True, exist_ok=True)
+            (folder / "link").write_text(str(target))
+
+    def _store(self, text: str) -> str:
+        """Keep a blob, and return its digest."""
+        digest = f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+        self.blob(digest).parent.mkdir(parents=True, exist_ok=True)
+        self.blob(digest).write_text(text)
+        return digest
