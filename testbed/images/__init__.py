@@ -6,6 +6,7 @@
     catalogue.py   our images: built once into a cache, loaded into engines
     seed.py        disks of new hosts that have images from the start
     trixie.py      a whole Debian 13, for hosts to build a Dockerfile on
+    installed.py   real applications, installed by apt on Debian 13, for a registry to serve
 
 A Dockerfile's `apt-get install` becomes one layer: the files of the packages and of all they need, without what is
 in the base. No package's scripts are run, so no root file system, no chroot and no engine is needed; packages that
