@@ -58,7 +58,7 @@ _NODE_RED = Software(
 )
 _PROMETHEUS = Software(
     packages="prometheus",
-    script="rm /usr/bin/promtool && install -d -o nobody -g nogroup /prometheus",
+    script="rm /usr/bin/promtool && install -d -o 65534 -g 65534 /prometheus",
 )
 
 IMAGES = {
