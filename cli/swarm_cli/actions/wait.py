@@ -1,6 +1,7 @@
 """Waiting for services, as `--detach`, `--quiet` and `--timeout` say."""
 
 import contextlib
+import sys
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -36,9 +37,9 @@ def wait_for(
 ) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
-    A timeout that the user did not choose leaves out the time that new tasks have to listen, and ends early if a
-    service cannot start. The anonymous volumes of the `created` services are named.
-    So are the files that did not reach the `changed` ones.
+    A timeout that the user did not choose leaves out the time that new tasks have to listen. On a terminal it
+    ends early if a service cannot start; a script may be removing the cause meanwhile. The anonymous volumes of the
+    `created` services are named, and the files that did not reach the `changed` ones.
     """
     if wait.detach or not service_ids:
         return
@@ -51,7 +52,7 @@ def wait_for(
             on_progress=shown.show,
             since_version=session.client.written_version,
             after_proofs=_has_default_timeout(),
-            until_dead_end=_has_default_timeout(),
+            until_dead_end=_has_default_timeout() and sys.stdin is not None and sys.stdin.isatty(),
         )
     for service in services:
         if service.paused:

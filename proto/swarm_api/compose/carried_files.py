@@ -49,12 +49,12 @@ class CarriedFiles:
     nested: list[NestedMount] = field(default_factory=list)
     may_archive: bool = True
     parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
-    keeps_writes: bool = True  # the cluster has release 0.5
-    sent: list[SentBind] = field(default_factory=list)
-    writable: dict[Path, list[ConfigReference]] = field(default_factory=dict)  # no parts: it stays read-only
     _archives: dict[tuple[Path, ...], list[str]] = field(default_factory=dict)  # the names of their parts
     _archived_bytes: int = 0
     _config_bytes: int = 0
+    keeps_writes: bool = True  # the cluster has release 0.5
+    sent: list[SentBind] = field(default_factory=list)
+    writable: dict[Path, list[ConfigReference]] = field(default_factory=dict)  # no parts: it stays read-only
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it is not small.

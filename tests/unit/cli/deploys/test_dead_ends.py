@@ -17,6 +17,11 @@ pytestmark = pytest.mark.long
 NO_LOGIN = "registry.test needs a login"
 
 
+@pytest.fixture(autouse=True)
+def _terminal(monkeypatch):
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+
+
 @pytest.fixture
 def refusing(monkeypatch):
     """Let the registry refuse the image `web:missing`, which otherwise is only out of reach."""
