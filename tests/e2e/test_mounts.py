@@ -48,16 +48,16 @@ def test_a_folder_with_files_keeps_what_is_written_and_takes_what_its_user_chang
     file, data = tmp_path / "compose.yaml", tmp_path / "data/uploads"
     file.write_text(FILE.replace("FOLDER", "./data"))
     data.mkdir(parents=True)
-    for name in ("flows", "settings"):
+    for name in ("flows", "settings.js"):
         (data / name).write_text("first\n")
     swarm.cli("up", "-f", file, "-p", "saved")
     swarm.cli("exec", "saved_web", "sh", "-c", "cd /uploads; echo saved > next; mv next flows")
     swarm.cli("down", "-f", file, "-p", "saved")
-    for name in ("flows", "settings"):
+    for name in ("flows", "settings.js"):
         (data / name).write_text("second\n")
     said = swarm.cli("up", "-f", file, "-p", "saved").stderr
     assert swarm.cli("exec", "saved_backup", "sh", "-c", "cat /all/uploads/*").stdout == "saved\nsecond\n"
-    assert "has written /uploads/flows" in said
+    assert "Your changes to /uploads/flows were" in said
 
 
 @pytest.fixture

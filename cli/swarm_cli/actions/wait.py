@@ -61,8 +61,8 @@ def wait_for(
             warn(sentence)
         if service.unsent_files and service.service_id in changed:
             warn(
-                f"{service.name} has written {', '.join(service.unsent_files)}, so your changes to these files were "
-                "not applied. To overwrite what it wrote, copy yours there with 'swarm-cli cp', and restart it."
+                f"Your changes to {', '.join(service.unsent_files)} were not applied, because {service.name} may keep "
+                "its data there. If it does not, make them with 'swarm-cli cp' or 'exec', and restart it."
             )
         if service.anonymous_targets and service.service_id in created and not wait.quiet:
             note(

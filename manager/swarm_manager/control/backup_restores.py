@@ -56,6 +56,7 @@ from swarm_manager.core.backups.restores import (
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.data.copies import Copy, place_of
+from swarm_manager.core.data.project_folders import superseding_volume
 from swarm_manager.core.data.shown_names import backup_name
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.node_names import former_name
@@ -215,6 +216,7 @@ class _Plan:
             self._refuse_unnamed()
         if not request.as_name:
             self._mind_inner_folders()
+            self._refuse_superseded()
             records = {planned.series_id: planned.record for planned in reply.restores}
             reply.warnings.extend(mismatch_warnings(self._view, records))
         reply.is_harmless = bool(request.as_name) and not request.force
@@ -244,6 +246,18 @@ class _Plan:
                 else "as they were backed up at one moment"
             )
             raise RefusedError(f"{cause}, {why}", remedy)
+
+    def _refuse_superseded(self) -> None:
+        """Refuse to restore the volume of a project's folder that no task would get."""
+        for planned in self._reply.restores:
+            if newer := superseding_volume(self._view, planned.volume):
+                remedy = Remedy(
+                    action=f"Restore into a new volume and copy what you need, or first give up {newer}.",
+                    cli="restore with --as NAME and copy what you need; or, if no one needs its files, take the stack "
+                    f"down, run 'swarm-cli volume rm {newer}', and restore again",
+                )
+                cause = f"No service would get {planned.volume}, because its folder has been written anew in {newer}"
+                raise RefusedError(cause, remedy)
 
     def _mind_inner_folders(self) -> None:
         """Refuse to overwrite other data that lie in a restored folder, or else warn of that."""

@@ -20,6 +20,7 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.data.folders import untie
+from swarm_manager.core.data.project_folders import other_files_warnings
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.container_folders import FolderError, place_container
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
@@ -130,6 +131,8 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     _place_services(view, after, [service for service in services if not is_standalone(service)], changes)
     for service in services:
         _untie_excluded(view, service, terms, changes.now)
+        if not service.spec.task.one_off:
+            terms.findings.warnings.extend(other_files_warnings(after, service))
         terms.findings.warnings.extend(unkept_folders(after, view.tasks_of_service(service.id).values()))
     names = set(map(name_of, services))
     for record in terms.records.values():

@@ -19,11 +19,10 @@ from swarm_api.control_pb2 import FolderMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.host_paths import with_parents
-from swarm_api.spec.project_folders import is_cache
+from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
 from swarm_api.types_pb2 import ConfigReference, FileTarget, Mount
 
 _DOCKERS_FOLDER = (0, 0, 0o755)  # the owner and mode of a missing folder that Docker has made
-_DATABASE_HEADER = b"SQLite format 3\0"
 
 
 def mounts_for(sent: SentBind, carried: CarriedFiles, folders: DataFolders) -> list[FolderMount]:
@@ -96,7 +95,7 @@ class _WrittenFolders:
         """Say whether a single file is empty or a database. Any other stays in the node's memory, as a secret does."""
         with suppress(OSError):
             data = self.carried.files.read(file, MAX_ARCHIVE_BYTES)
-            return not data or data.startswith(_DATABASE_HEADER)
+            return not data or data.startswith(SQLITE_HEADER)
         return False
 
     def _pack(self, source: Path) -> list[ConfigReference]:

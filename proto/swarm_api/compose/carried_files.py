@@ -140,7 +140,9 @@ class CarriedFiles:
 
     def _unique_name(self, path: Path, project: Path) -> str:
         """The path's last part, and something that differs for every path."""
-        readable = re.sub(r"[^A-Za-z0-9.-]+", "-", path.name)[-_READABLE:].strip("-.") or "file"
+        is_project = project.is_relative_to(path) and not is_empty(path, self.files)  # it may be renamed or copied
+        name = "project" if is_project else path.name
+        readable = re.sub(r"[^A-Za-z0-9.-]+", "-", name)[-_READABLE:].strip("-.") or "file"
         digest = path_digest(os.path.relpath(path, project))
         return f"{self.names.stack[: 62 - _READABLE - 9]}_{readable}-{digest}"
 

@@ -10,6 +10,7 @@ from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount
 
+SQLITE_HEADER = b"SQLite format 3\0"
 _PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty"})  # by which git has an empty folder
 _OF_FILE_MANAGERS = re.compile(r"\.DS_Store|\._.+|\.localized|\.directory|Thumbs\.db|[Dd]esktop\.ini")
 _FOLDER_VOLUME = re.compile(r"(.+-[0-9a-f]{8})(\.[0-9a-f]{8})?")

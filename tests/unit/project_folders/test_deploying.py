@@ -61,6 +61,7 @@ def test_services_get_the_same_volumes_also_for_the_folders_inside(stacks, clust
     assert not stacks.deploy(converted.request).warnings
     web, front = volumes(cluster, "web"), volumes(cluster, "front")
     assert web["/app"] == volumes(cluster, "job")["/code"]
+    assert web["/app"].startswith("shop_project-")  # whatever its folder is called
     assert web["/app/static"] == front["/s"]
     assert web["/app/media"] == front["/m"]
     assert sent(cluster, "web", "/app").keys() == {"compose.yaml", "static/a.css", "modules/m", "blank"}

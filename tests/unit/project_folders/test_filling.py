@@ -10,7 +10,7 @@ from swarm_api.types_pb2 import FileArchive, Mount
 from swarm_worker.tasks.project_folders import fill_folders
 from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, may_be_deleted
 
-PROJECT = {"main.py": "v1", "db": "seed", "lib/util.py": "util", "blank": ""}
+PROJECT = {"main.py": "v1", "db": "SQLite format 3\0", "lib/util.py": "util", "blank": ""}
 
 
 class Node:
@@ -96,18 +96,37 @@ def test_a_deploy_changes_only_what_no_container_has_changed(node):
     node.write("db", "rows")
     node.write("upload", "photo")
     (node.folder / "main.py").chmod(0o600)
-    changed = {"main.py": "v2", "db": "of a laptop", "upload": "other", "new/file": "new", "blank": ""}
-    assert node.start(changed, is_recorded=True) == ("/app/db", "/app/upload")
+    changed = {"main.py": "v2", "db": "of a laptop", "new/file.py": "new", "blank": "text"}
+    assert node.start(changed, is_recorded=True) == ("/app/db",)
     assert node.files() == changed | {"db": "rows", "upload": "photo"}
     assert (node.folder / "main.py").stat().st_mode & 0o777 == 0o600
     node.start(PROJECT, is_recorded=True)
     assert node.files() == PROJECT | {"db": "rows", "upload": "photo"}
 
 
-def test_a_written_file_outlasts_its_removal_from_the_project(node):
+@pytest.mark.parametrize("rows", [PROJECT["db"], "rows"])
+def test_a_checkout_without_the_data_deletes_only_code(node, rows):
+    node.write("db", rows)
+    assert node.start({"main.py": "v1"}, is_recorded=True) == ("/app/blank", "/app/db")
+    assert node.files() == {"main.py": "v1", "db": rows, "blank": ""}
+
+
+def test_a_rollback_leaves_what_the_user_had_copied_back(node):
     node.write("db", "rows")
-    assert node.start({"main.py": "v1"}, is_recorded=True) == ()
-    assert node.files() == {"main.py": "v1", "db": "rows"}
+    assert node.start(PROJECT | {"db": "rows"}, is_recorded=True) == ()
+    node.start(PROJECT, is_recorded=True)
+    assert node.files()["db"] == "rows"
+
+
+def test_a_program_that_ran_on_both_sides_keeps_all_its_files(tmp_path):
+    node = Node(tmp_path)
+    node.start({"manifest": "1.log", "1.log": "seed", "1.base": "old", "redis.conf": "a"})
+    node.write("1.log", "seed, live")
+    live = node.files()
+    for number in (2, 3):
+        local = {"manifest": f"{number}.log", f"{number}.log": "seed, local", "redis.conf": "b"}
+        assert "/app/manifest" in node.start(local, is_recorded=True)
+        assert node.files() == live | {"redis.conf": "b"}
 
 
 @pytest.mark.parametrize(("written", "sent"), [("db-wal", "db"), ("db", "db-wal")])

@@ -3,6 +3,7 @@
 import pytest
 from swarm_api.spec.project_folders import first_volume
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, Mount
+from swarm_manager.core.data.project_folders import other_files_warnings, superseding_volume
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.status import merge_reports
 
@@ -124,3 +125,24 @@ def test_replicas_that_have_both_written_keep_their_own_files(cluster):
     cluster.run(120)
     assert places(cluster, "web") == before
     assert len(warnings(cluster, "web")) == 1
+
+
+def test_a_backup_of_another_volume_of_the_folder_would_reach_no_task(cluster):
+    start(cluster, spec("web"))
+    (writer,) = cluster.running("web")
+    assert superseding_volume(cluster.snapshot, "shop_d-0123abcd.00000000") == ""
+    write(cluster, writer)
+    cluster.run(10)
+    _, volume = place_of(writer)
+    assert superseding_volume(cluster.snapshot, "shop_d-0123abcd.00000000") == volume
+    assert superseding_volume(cluster.snapshot, volume) == ""
+
+
+def test_a_change_of_one_service_is_said_to_reach_the_others(cluster):
+    start(cluster, spec("web"), spec("worker"))
+    write(cluster, cluster.running("web")[0])
+    cluster.run(10)
+    assert not list(other_files_warnings(cluster.snapshot, cluster.service("worker")))
+    cluster.set_spec("worker", spec("worker", files="v0"))
+    (warning,) = other_files_warnings(cluster.snapshot, cluster.service("worker"))
+    assert "with web" in warning

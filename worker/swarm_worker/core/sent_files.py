@@ -1,15 +1,26 @@
 """Which of a project's files go into a volume that containers have written.
 
 It is a merge of three states: what the last deploy sent, what this one sends, and what the volume has. A change of the
-user's is applied unless a container has changed the same file.
+user's is applied unless it could cost a program's data:
+
+* A file that a container has changed stays, also after the user has copied it back into the project.
+* Where both have changed a file, the program has run on both sides. Its other files in that folder belong together, so
+  only code and settings arrive there.
+* Only code and settings are deleted. Anything else may be data that this checkout of the project lacks.
 """
 
+import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from enum import Enum
 from typing import NamedTuple
 
 FOLDER = "folder"
+SQLITE = "sqlite:"  #: begins the content of such a database
+_CODE_OR_SETTINGS = re.compile(
+    r".*\.(py|[cm]?js|tsx?|jsx|vue|php|rb|go|java|sh|pl|lua|s?css|conf|cfg|cnf|ini|toml|ya?ml|properties|template)"
+)
+_LOG = re.compile(r"\D.*\.log")  # not 000003.log, which is a part of a database
 #: SQLite keeps one database in these files. Any of them without the others destroys it.
 _OF_DATABASE = ("", "-wal", "-shm", "-journal")
 _DATABASE_SUFFIX = re.compile(r"-(wal|shm|journal)$")
@@ -31,30 +42,48 @@ class Action(Enum):
     WRITE = "write"  #: with the owner and mode that were sent
     REWRITE = "rewrite"  #: with those that it has, which a container may have set
     SET_OWNER = "set owner"
-    KEEP = "keep"  #: both have changed it
+    KEEP = "keep"  #: it stays as it is, and belongs to the containers from now on
+    YIELD = "yield"  #: the same, but it is what the user has sent
 
 
 Look = Callable[[str], FileState | None]
 
 
-def merge(before: Mapping[str, FileState], sent: Mapping[str, FileState], look: Look) -> list[tuple[Action, str]]:
-    """Return the steps in their order. `look` says what the volume has at a path."""
+def merge(
+    before: Mapping[str, FileState], sent: Mapping[str, FileState], look: Look, yielded: Container[str] = ()
+) -> list[tuple[Action, str]]:
+    """Return the steps in their order. `look` says what the volume has; `yielded` paths belong to the containers."""
     changed = sorted(path for path in before.keys() | sent.keys() if before.get(path) != sent.get(path))
-    steps = [(action, path) for path in changed for action in _actions(path, before, sent.get(path), look)]
+    actions = {path: list(_actions(path, before, sent.get(path), look, yielded)) for path in changed}
+    disputed = {
+        posixpath.dirname(path)
+        for path in changed
+        if Action.KEEP in actions[path] and not _stands_alone(path, before, sent)
+    }
+    steps = []
+    for path in filter(actions.get, changed):
+        is_folder = _content(before.get(path) or sent.get(path)) == FOLDER
+        is_at_risk = posixpath.dirname(path) in disputed or Action.REMOVE in actions[path]
+        is_harmless = is_folder or actions[path][0] in (Action.SET_OWNER, Action.YIELD)
+        if is_at_risk and not (is_harmless or _CODE_OR_SETTINGS.fullmatch(path)):
+            actions[path] = [Action.KEEP]
+        steps += [(action, path) for action in actions[path]]
     removals = [step for step in reversed(steps) if step[0] is Action.REMOVE]
     return [*removals, *(step for step in steps if step[0] is not Action.REMOVE)]
 
 
-def _actions(path: str, before: Mapping[str, FileState], new: FileState | None, look: Look) -> Iterator[Action]:
+def _actions(
+    path: str, before: Mapping[str, FileState], new: FileState | None, look: Look, yielded: Container[str]
+) -> Iterator[Action]:
     old, present = before.get(path), look(path)
     if old is not None and new is not None and old.content == new.content:
         if present is not None and present[1:] == old[1:] and (present.content == FOLDER) == (old.content == FOLDER):
             yield Action.SET_OWNER
     elif _content(present) == _content(new):
-        return
-    elif any(_content(look(other)) != _content(before.get(other)) for other in _with_companions(path)):
-        if new is not None:
-            yield Action.KEEP
+        if new is not None and new.content != FOLDER and not _CODE_OR_SETTINGS.fullmatch(path):
+            yield Action.YIELD
+    elif _is_containers(path, before, look, yielded):
+        yield Action.KEEP
     elif new is None:
         yield Action.REMOVE
     elif old is None or present is None:
@@ -63,6 +92,21 @@ def _actions(path: str, before: Mapping[str, FileState], new: FileState | None, 
         yield from (Action.REMOVE, Action.WRITE)
     else:
         yield Action.REWRITE if old[1:] == new[1:] else Action.WRITE
+
+
+def _is_containers(path: str, before: Mapping[str, FileState], look: Look, yielded: Container[str]) -> bool:
+    """Code and settings are the user's again once the volume has them as they were sent."""
+    files = _with_companions(path)
+    if any(one in yielded for one in files) and not _CODE_OR_SETTINGS.fullmatch(path):
+        return True
+    return any(_content(look(one)) != _content(before.get(one)) for one in files)
+
+
+def _stands_alone(path: str, before: Mapping[str, FileState], sent: Mapping[str, FileState]) -> bool:
+    """Say whether the file needs no others of its folder."""
+    database = _DATABASE_SUFFIX.sub("", path)
+    is_sqlite = any((_content(files.get(database)) or "").startswith(SQLITE) for files in (before, sent))
+    return is_sqlite or bool(_LOG.fullmatch(posixpath.basename(path)) or _CODE_OR_SETTINGS.fullmatch(path))
 
 
 def _content(state: FileState | None) -> str | None:

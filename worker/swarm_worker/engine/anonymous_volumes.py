@@ -19,7 +19,7 @@ from pathlib import Path
 from swarm_api import naming
 from swarm_api.files.machine_files import on_machine
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
-from swarm_api.spec.host_paths import canonical
+from swarm_api.spec.host_paths import canonical, is_below
 
 from swarm_worker.core.events import AnonymousVolume, Container, VolumesWritten
 from swarm_worker.engine.folder_volumes import folder_volumes
@@ -42,11 +42,12 @@ class _Candidate:
     folder: Path
     created_s: float  # of its container
     filled_s: float  # by then it had the image's files
+    mount_points: frozenset[str] = frozenset()  # the engine makes an empty file for each that is mounted inside
 
     def look(self) -> AnonymousVolume:
         mark = self.folder.with_name(_MARK)
         try:
-            has_data = mark.exists() or any(map(self._is_written, _files(self.folder)))
+            has_data = mark.exists() or any(map(self._is_written, _files(self.folder, self.mount_points)))
         except OSError:  # in doubt, it is not deleted
             has_data = True
         if has_data:
@@ -59,14 +60,14 @@ class _Candidate:
         return file.st_mtime > self.created_s or file.st_ctime > self.filled_s
 
 
-def _files(folder: Path) -> Iterator[os.stat_result]:
+def _files(folder: Path, skipped: frozenset[str]) -> Iterator[os.stat_result]:
     left = [str(folder)]
     while left:
         with suppress(FileNotFoundError), os.scandir(left.pop()) as entries:
             for entry in entries:
                 if entry.is_dir(follow_symlinks=False):
                     left.append(entry.path)
-                elif entry.is_symlink() or entry.is_file():
+                elif (entry.is_symlink() or entry.is_file()) and entry.path not in skipped:
                     yield entry.stat(follow_symlinks=False)
 
 
@@ -96,7 +97,8 @@ def _candidates(inspected: Json) -> Iterator[_Candidate]:
         if is_folder and mount["RW"] and may_be_kept:
             folder = on_machine(mount["Source"])
             filled_s = _filled_s(folder) if keeps_all else _seconds(inspected["State"]["StartedAt"])
-            yield _Candidate(mount["Name"], target, folder, _seconds(inspected["Created"]), filled_s)
+            inner = frozenset(f"{folder}{other.removeprefix(target)}" for other in requested if is_below(other, target))
+            yield _Candidate(mount["Name"], target, folder, _seconds(inspected["Created"]), filled_s, inner)
 
 
 def _filled_s(folder: Path) -> float:

@@ -139,8 +139,7 @@ class _Volume:
         elif not sent_list.read_list(folder).release:
             sent_list.write_list(folder, self._fill_new(files), is_inside=False)
         sent = sent_list.read_list(folder)
-        if self._is_newer_than(sent):
-            self._update(sent, files)
+        undeleted = self._update(sent, files) if self._is_newer_than(sent) else []
         if not self._task.spec.one_off:
             sent.services[self._service] = self._release
         sent.mount_points = sorted({*sent.mount_points, *self._make_mount_points()})
@@ -148,7 +147,7 @@ class _Volume:
             sent_list.write_list(folder, sent, is_inside=not sent_list.is_untouched(folder))
         self._make_files_to_mount_on()
         kept = (path for path in files if key_of(path) in sent.kept) if sent.release == self._release else ()
-        return [path for path in kept if not self._has(path, files[path])]
+        return [*(path for path in kept if not self._has(path, files[path])), *undeleted]
 
     def _has(self, path: str, entry: FileArchive.Entry) -> bool:
         present = self._look(path)
@@ -179,20 +178,23 @@ class _Volume:
         states = {key_of(path): _state_of(path, entry) for path, entry in files.items()}
         return SentList(self._release, self._task.spec_version.index, filled_ns, states)
 
-    def _update(self, sent: SentList, files: Files) -> None:
+    def _update(self, sent: SentList, files: Files) -> list[str]:
+        """Merge the files into the volume and its list. Return those that stay although the project has lost them."""
         states = {path: _state_of(path, entry) for path, entry in files.items()}
         paths = set(files)
         if not sent.files.keys() <= set(map(key_of, paths)):  # the list does not say which paths the project has lost
             paths.update(path for path, *_ in sent_list.entries(self._folder, lambda path: key_of(path) in sent.files))
         before = {path: sent.files[key_of(path)] for path in paths if key_of(path) in sent.files}
-        sent.kept = []
-        steps = merge(before, states, self._look)
-        for action, path in steps:
-            if not self._apply(action, path, files) and path in files:
-                sent.kept.append(key_of(path))
-        self._sync([path for _, path in steps])
+        yielded_keys = set(sent.yielded)
+        yielded = {path for path in before if key_of(path) in yielded_keys}
+        steps = merge(before, states, self._look, yielded)
+        kept = [path for action, path in steps if not self._apply(action, path, files)]
+        self._sync([path for action, path in steps if action not in (Action.KEEP, Action.YIELD)])
         sent.release, sent.version = self._release, self._task.spec_version.index
         sent.files = {key_of(path): state for path, state in states.items()}
+        sent.kept = [key_of(path) for path in kept if path in files]
+        sent.yielded = sorted(key_of(path) for path in (*yielded, *kept) if path in files)
+        return [path for path in kept if path not in files and before[path].content != FOLDER]
 
     def _sync(self, paths: Collection[str]) -> None:
         """Have these paths on the disk before the list names them: a file that a power cut spoils looks written."""
@@ -205,7 +207,7 @@ class _Volume:
 
     def _apply(self, action: Action, path: str, files: Files) -> bool:
         """Take a step. Return False if what a container has written is in its way."""
-        if action is Action.KEEP or (action is Action.REMOVE and path in self._is_folder_at):
+        if action in (Action.KEEP, Action.YIELD) or (action is Action.REMOVE and path in self._is_folder_at):
             return False
         try:
             if action is Action.REMOVE:

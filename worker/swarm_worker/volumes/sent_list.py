@@ -15,9 +15,9 @@ from pathlib import Path
 
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
-from swarm_api.spec.project_folders import is_cache
+from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
 
-from swarm_worker.core.sent_files import FOLDER, FileState
+from swarm_worker.core.sent_files import FOLDER, SQLITE, FileState
 
 LIST_NAME = ".raftswarm-sent"
 _WRITTEN = "written"  # a mark next to the files, which makes that finding final
@@ -34,6 +34,7 @@ class SentList:
     filled_ns: int = 0  #: their time of modification in an unwritten volume
     files: dict[str, FileState] = field(default_factory=dict)
     kept: list[str] = field(default_factory=list)  #: those of this release that did not replace a container's
+    yielded: list[str] = field(default_factory=list)  #: those that belong to the containers
     mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
 
@@ -45,7 +46,8 @@ def key_of(name: str) -> str:
 
 def content_of(path: str, data: bytes) -> str:
     """Return the `FileState.content` of a file."""
-    return sha256(os.fsencode(path) + b"\0" + data).hexdigest()[:20]
+    kind = SQLITE if data.startswith(SQLITE_HEADER) else ""
+    return kind + sha256(os.fsencode(path) + b"\0" + data).hexdigest()[:20]
 
 
 def is_untouched(folder: Path) -> bool:
@@ -63,14 +65,15 @@ def mark_written(folder: Path) -> None:
 def read_list(folder: Path) -> SentList:
     """Return the volume's list; an empty one if a container has deleted or damaged it."""
     for path in (folder.with_name(LIST_NAME), folder / LIST_NAME):
-        with suppress(OSError, ValueError, TypeError, AttributeError, RecursionError):
+        with suppress(OSError, ValueError, TypeError, LookupError, AttributeError, RecursionError):
             found = SentList(**json.loads(read_regular(str(path), None, _MAX_LIST_BYTES) or b""))
             return SentList(
                 release=str(found.release),
                 version=int(found.version),
                 filled_ns=int(found.filled_ns),
-                files={key: FileState(*state) for key, state in found.files.items()},
+                files={key: FileState(str(state[0]), *map(int, state[1:])) for key, state in found.files.items()},
                 kept=list(map(str, found.kept)),
+                yielded=list(map(str, found.yielded)),
                 mount_points=list(map(str, found.mount_points)),
                 services=dict(found.services),
             )

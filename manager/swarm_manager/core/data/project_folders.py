@@ -12,11 +12,11 @@ Theory of operation
 
 from collections.abc import Iterator
 
-from swarm_api.kinds import SERVICE, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.project_folders import first_volume, inherit_folder, open_folders
+from swarm_api.spec.project_folders import files_digest, first_volume, folder_of_volume, inherit_folder, open_folders
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_STARTING, Mount, PortConfig
 
@@ -84,6 +84,36 @@ def lacks_written_folder(view: View, task: Task) -> bool:
     return any(due_volume(view, task, mount) is not None for mount in apart)
 
 
+def superseding_volume(view: View, name: str) -> str:
+    """Name the volume that a folder's services have in place of this one; empty if they have this one, or none."""
+    folder = folder_of_volume(name) or name
+    written = [name_of(volume) for volume, _ in folder_copies_by_age(view, folder)]
+    plain = view.named(VOLUME, folder)
+    if not written and plain is not None and plain.data:
+        written = [folder]
+    return "" if name in written else next(iter(written), "")
+
+
+def other_files_warnings(view: View, service: Service) -> Iterator[str]:
+    """Yield a sentence for each written folder into which the service brings other files than a fellow was given."""
+    container = service.spec.task.container
+    for mount in (mount for mount in open_folders(container) if folder_copies_by_age(view, mount.project_folder)):
+        fellows = (other for other in services_with(view, mount.project_folder) if not other.spec.task.one_off)
+        differing = (other for other in fellows if _files_of(other, mount) != {files_digest(container, mount)})
+        if names := sorted(name_of(other) for other in differing if not other.pending_delete):
+            yield (
+                f"Service {name_of(service)} shares its folder at {mount.target} with {', '.join(names)}, so the files "
+                "change for them too, without a restart. Deploy or roll back the whole stack to give all one release."
+            )
+
+
+def _files_of(service: Service, folder: Mount) -> set[str]:
+    container = service.spec.task.container
+    return {
+        files_digest(container, mount) for mount in container.mounts if mount.project_folder == folder.project_folder
+    }
+
+
 def has_written_folders(view: View, service: Service) -> bool:
     """Say whether a folder of the project that the service mounts has been written."""
     return any(folder_copies_by_age(view, mount.project_folder) for mount in open_folders(service.spec.task.container))
@@ -116,9 +146,17 @@ def folder_warnings(view: View, tasks: list[Task]) -> Iterator[str]:
                 yield (
                     f"At {mount.target}, service {task.service_annotations.name} on {view.name_of_node(task.node_id)} "
                     f"does not see what was written in the volume {name_of(volume)} on "
-                    f"{view.name_of_node(copy.node_id)}. Run the services of that folder on one node; if each replica "
-                    "should have its own files, mount a named volume."
+                    f"{view.name_of_node(copy.node_id)}. {_ways_on(task, mount)}"
                 )
+
+
+def _ways_on(task: Task, mount: Mount) -> str:
+    if mount in open_folders(task.spec.container):
+        return "Let it run on that node: drop its constraints, or move its other volumes there."
+    return (
+        "Both have been written. To go on with one, copy what you need from the other, stop the services, and delete "
+        "that copy with 'swarm-cli volume rm --node NODE NAME'."
+    )
 
 
 def _other_copy(view: View, task: Task, mount: Mount) -> tuple[Volume, Copy] | None:

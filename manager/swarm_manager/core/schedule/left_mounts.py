@@ -49,7 +49,9 @@ def remember_mounts(txn: Transaction, service: Service) -> None:
 
 def _without_options(mount: Mount) -> Mount:
     """Options may hold passwords, and other people may read the volume than could read the service."""
-    return Mount(type=mount.type, source=mount.source, target=mount.target, volume_subpath=mount.volume_subpath)
+    bare = Mount(type=mount.type, source=mount.source, target=mount.target, volume_subpath=mount.volume_subpath)
+    bare.project_folder = mount.project_folder
+    return bare
 
 
 def without_services(volume: Volume, names: Iterable[str]) -> Volume:
