@@ -31,12 +31,14 @@ def test_an_engine_loads_what_was_saved_from_several_nodes(swarm, docker, engine
         name: import_image(replace(engine, host=host), tmp_path, name)
         for name, host in (("apart:1", swarm.hosts[0]), ("apart:2", swarm.hosts[2]))
     }
-    assert docker("history", "--format", "{{.Comment}} {{.Size}}", "apart:1") == "note 300kB"
+    history = ("history", "--format", "{{.Comment}} {{.Size}}", "apart:1")
+    assert docker(*history).startswith("note 30")  # the containerd store counts whole blocks
+    assert docker(*history) == replace(engine, host=swarm.hosts[0])(*history)
     assert "No such image" in docker.attempt("save", "-o", tmp_path / "saved", "apart", "absent:1").stderr
     docker("save", "-o", tmp_path / "saved", "apart", IMAGE)
     loaded = engine("load", "-q", "-i", tmp_path / "saved")
     assert loaded.splitlines() == [f"Loaded image: {name}" for name in (*ids, IMAGE)]
-    assert engine("image", "inspect", "-f", "{{.Id}}", *ids).split() == list(ids.values())
+    assert {name: engine.host.engine.config_digest(name) for name in ids} == ids
     docker("rmi", *ids)
 
 
@@ -62,13 +64,20 @@ def names(docker, kind, side):
     return sorted(name.partition("-")[2] for name in listed.split())
 
 
+def bytes_in(size):
+    return float(size[:-2]) * {"kB": 1e3, "MB": 1e6}[size[-2:]]
+
+
 def test_prunes_delete_what_an_engine_deletes(docker, engine, tmp_path):
     sides = {"cluster": docker, "engine": engine}
     for side, client in sides.items():
         furnish(client, tmp_path, side)
     usage = json.loads(docker("system", "df", "-v", "--format", "{{json .}}"))
     assert [row["Size"] for row in usage["Volumes"] if row["Name"] == "cluster-used"] != ["0B"]
-    assert [row["Size"] for row in usage["Containers"] if row["Names"] == "cluster-ended"] == ["70kB"]
+    plain = json.loads(engine("system", "df", "-v", "--format", "{{json .}}"))
+    (size,) = (row["Size"] for row in plain["Containers"] if row["Names"] == "engine-ended")
+    assert size != "0B"
+    assert [row["Size"] for row in usage["Containers"] if row["Names"] == "cluster-ended"] == [size]
     foreign = docker("system", "prune", "-af", "--volumes", "--filter", "label=side=engine")
     assert foreign == "Total reclaimed space: 0B"
     freed = {}
@@ -91,7 +100,9 @@ def test_prunes_delete_what_an_engine_deletes(docker, engine, tmp_path):
             freed[side, step] = output.rpartition(" ")[2]
         assert names(docker, kind, "cluster") == names(engine, kind, "engine"), step
         assert (freed["cluster", step] == "0B") == (freed["engine", step] == "0B"), step
-    assert (freed["engine", "image"], freed["cluster", "image"]) == ("300kB", "1.2MB")  # on four nodes
+    forms = 2 if engine.host.engine.has_containerd_store() else 1  # that store keeps a layer packed and unpacked
+    assert 300_000 <= bytes_in(freed["engine", "image"]) <= forms * 310_000
+    assert 4 * 300_000 <= bytes_in(freed["cluster", "image"]) <= 4 * forms * 320_000  # on four nodes
     for side, client in sides.items():
         client("volume", "rm", f"{side}-options")
 
