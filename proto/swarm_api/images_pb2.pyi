@@ -201,7 +201,7 @@ class Image(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """with the containerd store the engine's own, until the image has travelled"""
+    """the digest of its config; `engine_id` while the node cannot tell"""
     engine_id: _builtins.str
     """what the node's engine calls it"""
     size_bytes: _builtins.int
