@@ -27,10 +27,10 @@ def import_image(docker, folder, name, *labels):
 
 
 def test_an_engine_loads_what_was_saved_from_several_nodes(swarm, docker, engine, tmp_path):
-    ids = {
-        name: import_image(replace(engine, host=host), tmp_path, name)
-        for name, host in (("apart:1", swarm.hosts[0]), ("apart:2", swarm.hosts[2]))
-    }
+    ids = {}
+    for name, host in (("apart:1", swarm.hosts[0]), ("apart:2", swarm.hosts[2])):
+        import_image(replace(engine, host=host), tmp_path, name)
+        ids[name] = host.engine.config_digest(name)
     history = ("history", "--format", "{{.Comment}} {{.Size}}", "apart:1")
     assert docker(*history).startswith("note 30")  # the containerd store counts whole blocks
     assert docker(*history) == replace(engine, host=swarm.hosts[0])(*history)
