@@ -21,6 +21,7 @@ from swarm_api.kinds import BACKUP_SERIES, VOLUME, name_of
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import canonical, data_name
+from swarm_api.specs_pb2 import Standalone
 
 from swarm_manager.core.data.claims import slots_of
 from swarm_manager.core.state.derived import Lookup
@@ -157,8 +158,12 @@ def _fields_to_visit(kind: Descriptor) -> tuple[FieldDescriptor, ...]:
     return tuple(field for field in kind.fields if _leads_to_names(field, frozenset()))
 
 
+def _names_a_volume(field: FieldDescriptor) -> bool:
+    return field.name == _SHOWN_NAME and field.containing_type is not Standalone.DESCRIPTOR  # that names a container
+
+
 def _leads_to_names(field: FieldDescriptor, seen: frozenset[str]) -> bool:
     kind = field.message_type
     if kind is None:
-        return field.type == field.TYPE_STRING and (field.name in _SENTENCES or field.name == _SHOWN_NAME)
+        return field.type == field.TYPE_STRING and (field.name in _SENTENCES or _names_a_volume(field))
     return kind.full_name not in seen and any(_leads_to_names(inner, seen | {kind.full_name}) for inner in kind.fields)

@@ -5,7 +5,8 @@ import json
 import pytest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import VOLUME
-from swarm_manager.core.data.shown_names import backup_name, in_words
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_manager.core.data.shown_names import backup_name, in_words, spell_out
 from swarm_manager.core.state.objects import copy_of
 
 pytestmark = pytest.mark.long
@@ -74,3 +75,9 @@ def test_scaling_down_says_what_goes_out_of_sight(swarm):
     said = swarm("service", "scale", "app=1").err
     assert "do not see what the removed ones wrote to app.2:/data" in said
     assert "app:/data" not in said
+
+
+def test_the_name_of_a_container_is_not_taken_for_that_of_a_volume(cluster):
+    spec = ServiceSpec(task={"standalone": {"shown_name": "web"}})
+    spell_out(cluster.store.snapshot, spec)
+    assert spec.task.standalone.shown_name == "web"
