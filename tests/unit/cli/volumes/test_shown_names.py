@@ -79,5 +79,5 @@ def test_scaling_down_says_what_goes_out_of_sight(swarm):
 
 def test_the_name_of_a_container_is_not_taken_for_that_of_a_volume(cluster):
     spec = ServiceSpec(task={"standalone": {"shown_name": "web"}})
-    spell_out(cluster.store.snapshot, spec)
+    spell_out(cluster.snapshot, spec)
     assert spec.task.standalone.shown_name == "web"
