@@ -77,7 +77,7 @@ def drain(play: Play) -> None:
     """Move all data off a node. Nothing happens to the oracle."""
     if play.cluster is None:
         return
-    node = _busy_node(play, play.cluster)
+    node = _node_with_data(play, play.cluster)
     with play.noting(f"the drain of {node.name}"):
         try:
             play.cluster.command("node", "drain", "--move-volumes", "--wait", node.name)
@@ -117,13 +117,15 @@ def _container_ids(project: Project) -> set[str]:
     return {listed["Id"] for _, listed in project.containers().values()}
 
 
-def _busy_node(play: Play, cluster: Cluster) -> Host:
-    busy = [host for host in cluster.hosts if host.engine.containers()]
-    return play.chance.choice(busy or cluster.hosts)
+def _node_with_data(play: Play, cluster: Cluster) -> Host:
+    def has_data(host: Host) -> bool:
+        return any(mount["Type"] == "volume" for listed in host.engine.containers() for mount in listed["Mounts"])
+
+    return play.chance.choice(list(filter(has_data, cluster.hosts)) or cluster.hosts)
 
 
 def _lose_and_restore(play: Play, cluster: Cluster) -> None:
-    node = _busy_node(play, cluster)
+    node = _node_with_data(play, cluster)
     with play.noting("the backup"):
         cluster.command("backups", "run")
     node.destroy()
@@ -153,7 +155,9 @@ def _time_update(play: Play, copy: Copy, release: int) -> None:
             if time.monotonic() > deadline:
                 raise NotReached(f"the new release of {service} does not answer")
             time.sleep(_PROBE_PERIOD_S)
-    play.figures.note_gap(f"{copy.application.name} {service}", project.side.name, gap_s)
+    subject = f"{copy.application.name} {service}"
+    play.figures.note_gap(subject, project.side.name, gap_s)
+    print(f"seed {play.seed}, gap of {subject} on {project.side.name}: {gap_s:.1f} s", flush=True)
 
 
 def _answers(copy: Copy) -> bool:

@@ -66,19 +66,15 @@ class Play:
 
     def run(self, days: Sequence[Callable[["Play"], None]]) -> None:
         """After each day, compare what both sides still have, and then write more."""
-        try:
-            for day in days:
-                began = time.monotonic()
-                self.day = day.__name__
-                day(self)
-                self.each(self._read)
-                self._compare()
-                if day is not days[-1]:
-                    self._write()
-                print(f"seed {self.seed}, {self.day}: {time.monotonic() - began:.0f} s", flush=True)
-        finally:
-            self.day = "the end"
-            self.each(lambda copy: copy.project.command("down", "--volumes", "--timeout", "0"), self._all)
+        for day in days:
+            began = time.monotonic()
+            self.day = day.__name__
+            day(self)
+            self.each(self._read)
+            self._compare()
+            self._write()
+            print(f"seed {self.seed}, {self.day}: {time.monotonic() - began:.0f} s", flush=True)
+        self._clear()
 
     def each(self, work: Callable[[Copy], object], copies: Sequence[Copy] | None = None) -> None:
         """Do the work for all copies at once. A failure is a finding."""
@@ -120,6 +116,14 @@ class Play:
                     copy.is_broken = True
                     raise NotReached(f"it does not work: {error}") from error
             time.sleep(1)
+
+    def _clear(self) -> None:
+        """Leave the hosts to the next seed."""
+        self.day = "the end"
+        self.each(lambda copy: copy.project.command("down", "--volumes", "--timeout", "0"), self._all)
+        if self.cluster:
+            with self.noting("the remaining volumes"):
+                self.cluster.remove_volumes()
 
     def _read(self, copy: Copy) -> None:
         copy.data = set()

@@ -110,6 +110,12 @@ class Cluster(Side):
         super().cut_power()
         self.swarm.wait_ready(timeout_s=COMMAND_TIMEOUT_S)
 
+    def remove_volumes(self) -> None:
+        """Delete what `down --volumes` keeps: the volumes of the projects' folders."""
+        volumes = self.swarm.ask("volume", "ls").get("volumes", [])
+        if names := [volume["spec"]["annotations"]["name"] for volume in volumes]:
+            self.command("volume", "rm", "--force", *names)
+
     def replace(self, lost: Host) -> None:
         """Have a blank machine join in the place of a destroyed one."""
         survivors = self.powered()
