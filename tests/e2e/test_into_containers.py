@@ -41,7 +41,7 @@ def test_a_command_may_print_what_docker_prints_when_it_refuses_one(web: Swarm) 
     for command in ("exec", "run"):
         refused = web.cli(command, "-u", "eve", "web", "true", check=False)
         assert (refused.returncode != 0, refused.stdout) == (True, "")
-        assert "unable to find user eve" in refused.stderr
+        assert "unable to find user eve" in refused.stderr.lower()  # newer engines refuse the request itself
 
 
 def test_a_tree_comes_back_from_a_container_as_it_went_there(web: Swarm, tmp_path: Path) -> None:
