@@ -99,7 +99,7 @@ class InstalledImage:
 
     def _config(self) -> dict[str, object]:
         environment = {"PATH": PATH_VALUE, **self.environment}
-        config = {
+        config: dict[str, object] = {
             "Env": [f"{name}={value}" for name, value in environment.items()],
             "Entrypoint": list(self.entrypoint),
             "Cmd": list(self.command),

@@ -256,7 +256,7 @@ class _Plan:
                     cli="restore with --as NAME and copy what you need; or, if no one needs its files, take the stack "
                     f"down, run 'swarm-cli volume rm {newer}', and restore again",
                 )
-                cause = f"No service would get {planned.volume}, because its folder has been written anew in {newer}"
+                cause = f"No service would get {planned.volume}, because its folder has been written again, in {newer}"
                 raise RefusedError(cause, remedy)
 
     def _mind_inner_folders(self) -> None:
