@@ -1,9 +1,12 @@
 """A compose project that a test rewrites and deploys, on three nodes."""
 
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import yaml
+from swarm_api.compose.convert import convert
 from swarm_api.states import is_wanted
 
 from tests.unit.cli.conftest import Result, Run
@@ -28,6 +31,11 @@ class ComposeFolder:
         file = self.folder / "compose.yaml"
         file.write_text(yaml.safe_dump({"name": "shop", "services": defined, "volumes": self.volumes}))
         return self._swarm("up", "-f", str(file), *flags)
+
+    def up_as_0_4(self, **services: list[Any]) -> Result:
+        """Deploy the form of the project's folders that release 0.4 has."""
+        with patch("swarm_api.project.deployment.convert", partial(convert, keeps_writes=False)):
+            return self.up(**services)
 
     def write(self, path: str) -> None:
         (self.folder / path).parent.mkdir(parents=True, exist_ok=True)

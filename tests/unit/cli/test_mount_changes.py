@@ -73,15 +73,16 @@ def test_other_changes_need_none(shop: ComposeFolder, old: list[Any], new: list[
     assert [shop.up(db=volumes).code for volumes in (old, new)] == [0, 0]
 
 
-def test_a_stray_file_does_not_unmount_the_data_nor_a_missing_one_the_files(shop: ComposeFolder) -> None:
+def test_neither_a_new_file_nor_a_missing_one_unmounts_the_data(shop: ComposeFolder) -> None:
     shop.up(db=["./data:/d"])
     had = shop.mounts("db")
     shop.write("data/dump.sql")
-    assert "only while it is missing or empty" in shop.up(db=["./data:/d"]).err
+    assert shop.up(db=["./data:/d"]).code == 0
     assert shop.mounts("db") == had
-    assert shop.up(ALLOW, db=["./data:/d"]).code == 0
+    assert "in place of the volume" in shop.up(db=["./data:/d:ro"]).err
     (shop.folder / "data/dump.sql").unlink()
-    assert shop.up(db=["./data:/d"]).code == 1
+    assert shop.up(db=["./data:/d"]).code == 0
+    assert shop.mounts("db") == had
 
 
 @pytest.mark.parametrize("is_removed_between", [False, True])
@@ -186,8 +187,9 @@ def test_what_a_file_manager_leaves_changes_nothing(shop: ComposeFolder, file: s
 
 def test_the_refusal_names_the_cause_when_a_folder_is_not_sent(shop: ComposeFolder) -> None:
     shop.up(db=["./data:/d"])
-    (shop.folder / "data/dumps").mkdir(parents=True)
-    assert "only while it is missing or empty" in shop.up(db=["./data:/d"]).err
+    (shop.folder / "data").mkdir()
+    (shop.folder / "data/dumps").symlink_to(shop.folder)
+    assert "only while it is writable, and can be sent" in shop.up(db=["./data:/d"]).err
 
 
 @pytest.mark.parametrize("file", ["unrelated", "data/uploads/.gitkeep"])
@@ -196,7 +198,7 @@ def test_a_deployed_folder_without_files_becomes_a_volume_only_when_asked(shop: 
     shop.write(file)
     shop.write("settings")
     services: dict[str, Any] = {"backup": ["./data:/all", "./settings:/settings", "/tmp:/tmp"]}
-    shop.up(**services)  # while nothing mounts the subfolder, the spec is that of 0.2
+    shop.up_as_0_4(**services)  # while nothing mounts the subfolder, the spec is that of 0.2
     had = shop.mounts("backup")
     services["web"] = NESTED["web"]
     plan = shop.up("--dry-run", "--remove-orphans", "backup", **services)
@@ -242,7 +244,8 @@ def test_nesting_does_not_ask_for_volumes_of_two_nodes(shop: ComposeFolder) -> N
     assert "/all/uploads" not in shop.mounts("backup")
 
 
-def test_a_sent_folder_warns_that_it_keeps_no_data(shop: ComposeFolder) -> None:
+def test_a_sent_folder_warns_if_it_keeps_no_data(shop: ComposeFolder) -> None:
     shop.write("data/README")
-    assert "lost with the container" in shop.up(db=["./data:/d"]).err
+    assert "lost with the container" in shop.up_as_0_4(db=["./data:/d"]).err
+    assert "lost with the container" not in shop.up("--dry-run", db=["./data:/d"]).err
     assert "lost with the container" not in shop.up("--dry-run", db=["./data/README:/d/README"]).err

@@ -101,6 +101,7 @@ def test_prune_keeps_the_services_of_other_profiles(stacks, cluster):
 def test_a_file_that_would_hide_data_needs_consent(stacks, cluster):
     text, files = "services: {web: {image: web, volumes: [./data:/data]}}", {"data/stray": "x"}
     stacks.deploy_compose("shop", text)
+    text = text.replace(":/data", ":/data:ro")
     with pytest.raises(PreconditionError) as refused:
         stacks.deploy_compose("shop", text, files=files)
     assert refused.value.remedy.field == "allow_mount_changes"

@@ -64,8 +64,8 @@ def hidden_data(view: View, service: str, old: ContainerSpec, new: ContainerSpec
     before, after = _FileSystem(old), _FileSystem(new)
     for path in sorted({*before.mounts, *after.mounts}):
         had, gets = before.at(path), after.at(path)
-        if had.mount and had.mount.project_folder and had.text == gets.text and not has_data(view, had.mount):
-            had = _Backing(None, _SENT_FILES)  # they are all that it has, and the folder may be missing now
+        if had.mount and had.mount.project_folder and path in after.mounts and not has_data(view, had.mount):
+            had = _Backing(None, _SENT_FILES)  # they are all that it has, and an empty volume would hide them
         if had.mount is None:
             is_hidden = before.has_sent_files(path) and not after.has_sent_files(path)
         else:
@@ -78,7 +78,7 @@ def _cause(had: _Backing, gets: _Backing) -> str:
     if had.text == _SENT_FILES:
         return " (the folder of the project is missing or empty)"
     if gets.text == _SENT_FILES or _is_same_folder(had.mount, gets.mount):
-        return " (a folder of the project is a volume only while it is writable, and small enough to be sent)"
+        return " (a folder of the project is a volume only while it is writable, and can be sent)"
     return ""
 
 
