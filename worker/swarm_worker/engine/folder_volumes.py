@@ -24,7 +24,8 @@ _removing = threading.Lock()  # a container that writes stays until the volume's
 def _mounts(inspected: Json) -> list[Json]:
     if naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}):
         return []
-    return [mount for mount in inspected.get("Mounts") or () if folder_of_volume(mount.get("Name") or "")]
+    local = (mount for mount in inspected.get("Mounts") or () if mount.get("Driver") == "local")
+    return [mount for mount in local if folder_of_volume(mount["Name"])]  # a plugin's volume may have such a name
 
 
 def folder_volumes(inspected: Json) -> Iterator[FolderVolume]:
