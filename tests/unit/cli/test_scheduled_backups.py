@@ -6,6 +6,7 @@ from itertools import count
 
 import grpc
 import pytest
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
 from swarm_manager.core.overview.backups import backup_problems
@@ -59,7 +60,9 @@ class Shop(WholeRepositories):
 
     @property
     def series(self):
-        return next(iter(self.core.snapshot.backup_series.values()), None)
+        """The series with the work: the leader's loop may have made an empty one next to it, for a moment."""
+        found = self.core.snapshot.backup_series.values()
+        return max(found, key=lambda series: bool(series.run.id or series.last.run_id), default=None)
 
     async def forget_snapshots(self, target, path, snapshot_ids):
         self.forgotten += snapshot_ids
@@ -121,9 +124,21 @@ def test_a_failed_backup_is_not_recorded_and_the_service_runs_again(shop, swarm,
     shop.start("{consistency: stop}")
     shop.fault = fault
     failed = swarm("backups", "run", "shop_data")
-    assert (failed.code, shop.running, list(shop.series.records)) == (1, [0], [])
     assert cause in failed.err
+    assert (failed.code, shop.running, list(shop.series.records)) == (1, [0], [])
     until(lambda: shop.cluster.running("shop_db"))
+
+
+def test_a_first_backup_counts_when_the_leader_has_made_a_series_at_the_same_time(shop, swarm):
+    shop.leader.cancel()
+    shop.start("{consistency: stop}")
+    assert swarm("backups", "run", "-d").code == 0
+    asked = shop.series
+    on_loop(shop.core.put, BackupSeries(id="twin", spec=asked.spec, since_s=asked.since_s + 1))
+    shop.lead()
+    until(lambda: shop.core.snapshot.backup_series[asked.id].last.run_id)
+    assert not shop.core.snapshot.backup_series[asked.id].last.error
+    until(lambda: list(shop.core.snapshot.backup_series) == [asked.id])
 
 
 def test_a_new_leader_finishes_the_backup_of_a_stopped_service(shop, swarm):

@@ -27,7 +27,8 @@ def series_of_copies(volume: Volume, candidates: Iterable[BackupSeries]) -> dict
     """Return the series of each copy by its node: the one last seen there, else one that its slots had elsewhere."""
     copies = {copy.node_id: copy for copy in volume.data}
     matched: dict[str, BackupSeries] = {}
-    newest_first = sorted(candidates, key=lambda series: (-series.since_s, series.id))
+    # A request for the first backup and the leader's loop can each make a series at once. The one with the work counts.
+    newest_first = sorted(candidates, key=lambda series: (_is_unused(series), -series.since_s, series.id))
     for series in sorted(newest_first, key=lambda series: series.spec.node_id not in copies):
         if series.spec.node_id in copies:
             fitting = [copies[series.spec.node_id]]
@@ -41,3 +42,7 @@ def series_of_copies(volume: Volume, candidates: Iterable[BackupSeries]) -> dict
                 matched[copy.node_id] = series
                 break
     return matched
+
+
+def _is_unused(series: BackupSeries) -> bool:
+    return not (series.records or series.run.id or series.last.run_id)
