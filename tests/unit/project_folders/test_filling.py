@@ -129,6 +129,16 @@ def test_a_program_that_ran_on_both_sides_keeps_all_its_files(tmp_path):
         assert node.files() == live | {"redis.conf": "b"}
 
 
+def test_a_database_from_a_dump_gets_no_parts_of_the_projects_copy(tmp_path):
+    node = Node(tmp_path)
+    loaded = {"global/control": "loaded", "base/2/rows": "all"}
+    for path, text in loaded.items():
+        node.write(path, text)
+    project = {"global/control": "of a laptop", "base/1/rows": "stale", "server.conf": "a"}
+    assert node.start(project, is_recorded=True) == ("/app/global/control", "/app/base/1/rows")
+    assert node.files() == loaded | {"server.conf": "a"}
+
+
 @pytest.mark.parametrize(("written", "sent"), [("db-wal", "db"), ("db", "db-wal")])
 def test_the_files_of_a_database_are_never_mixed(node, written, sent):
     node.write(written, "rows")

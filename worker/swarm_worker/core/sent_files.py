@@ -5,7 +5,8 @@ user's is applied unless it could cost a program's data:
 
 * A file that a container has changed stays, also after the user has copied it back into the project.
 * Where both have changed a file, the program has run on both sides. Its other files in that folder belong together, so
-  only code and settings arrive there.
+  only code and settings arrive there. That holds for all folders if it is not known what was sent, as after a dump was
+  loaded into empty files.
 * Only code and settings are deleted. Anything else may be data that this checkout of the project lacks.
 """
 
@@ -60,10 +61,11 @@ def merge(
         for path in changed
         if Action.KEEP in actions[path] and not _stands_alone(path, before, sent)
     }
+    is_all_disputed = bool(disputed) and not before
     steps = []
     for path in filter(actions.get, changed):
         is_folder = _content(before.get(path) or sent.get(path)) == FOLDER
-        is_at_risk = posixpath.dirname(path) in disputed or Action.REMOVE in actions[path]
+        is_at_risk = is_all_disputed or posixpath.dirname(path) in disputed or Action.REMOVE in actions[path]
         is_harmless = is_folder or actions[path][0] in (Action.SET_OWNER, Action.YIELD)
         if is_at_risk and not (is_harmless or _CODE_OR_SETTINGS.fullmatch(path)):
             actions[path] = [Action.KEEP]
