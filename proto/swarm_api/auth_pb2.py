@@ -25,11 +25,12 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import descriptor_pb2 as google_dot_protobuf_dot_descriptor__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarm_api/auth.proto\x12\x08swarm.v1\x1a google/protobuf/descriptor.proto:/\n\x05roles\x12\x1e.google.protobuf.MethodOptions\x18\xb4\x87\x03 \x01(\t:5\n\x0bleader_only\x12\x1e.google.protobuf.MethodOptions\x18\xb5\x87\x03 \x01(\x08:4\n\npermission\x12\x1e.google.protobuf.MethodOptions\x18\xb6\x87\x03 \x01(\t:6\n\x0c\x63onfidential\x12\x1e.google.protobuf.MethodOptions\x18\xbe\x87\x03 \x01(\x08:3\n\tunmetered\x12\x1e.google.protobuf.MethodOptions\x18\xc8\x87\x03 \x01(\x08:8\n\x0ewithout_quorum\x12\x1e.google.protobuf.MethodOptions\x18\xd2\x87\x03 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarm_api/auth.proto\x12\x08swarm.v1\x1a google/protobuf/descriptor.proto:/\n\x05roles\x12\x1e.google.protobuf.MethodOptions\x18\xb4\x87\x03 \x01(\t:5\n\x0bleader_only\x12\x1e.google.protobuf.MethodOptions\x18\xb5\x87\x03 \x01(\x08:4\n\npermission\x12\x1e.google.protobuf.MethodOptions\x18\xb6\x87\x03 \x01(\t:6\n\x0c\x63onfidential\x12\x1e.google.protobuf.MethodOptions\x18\xbe\x87\x03 \x01(\x08:3\n\tunmetered\x12\x1e.google.protobuf.MethodOptions\x18\xc8\x87\x03 \x01(\x08:8\n\x0ewithout_quorum\x12\x1e.google.protobuf.MethodOptions\x18\xd2\x87\x03 \x01(\x08\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.auth_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
 # @@protoc_insertion_point(module_scope)

@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/backup.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbd\x02\n\nBackupHead\x12\x16\n\x0eschema_version\x18\x01 \x01(\r\x12\x19\n\x11raftswarm_version\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x14\n\x0c\x63luster_name\x18\x04 \x01(\t\x12,\n\x08taken_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04term\x18\x06 \x01(\x04\x12\r\n\x05index\x18\x07 \x01(\x04\x12\x32\n\x07objects\x18\x08 \x03(\x0b\x32!.swarm.v1.BackupHead.ObjectsEntry\x12\x10\n\x08requests\x18\t \x01(\r\x12\x11\n\ttarget_id\x18P \x01(\t\x1a.\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/backup.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbd\x02\n\nBackupHead\x12\x16\n\x0eschema_version\x18\x01 \x01(\r\x12\x19\n\x11raftswarm_version\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x14\n\x0c\x63luster_name\x18\x04 \x01(\t\x12,\n\x08taken_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04term\x18\x06 \x01(\x04\x12\r\n\x05index\x18\x07 \x01(\x04\x12\x32\n\x07objects\x18\x08 \x03(\x0b\x32!.swarm.v1.BackupHead.ObjectsEntry\x12\x10\n\x08requests\x18\t \x01(\r\x12\x11\n\ttarget_id\x18P \x01(\t\x1a.\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.backup_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_BACKUPHEAD_OBJECTSENTRY']._loaded_options = None
   _globals['_BACKUPHEAD_OBJECTSENTRY']._serialized_options = b'8\001'
   _globals['_BACKUPHEAD']._serialized_start=70

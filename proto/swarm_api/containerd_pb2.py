@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aswarm_api/containerd.proto\x12\x10swarm.containerd\"\xc5\x01\n\x07Plugins\x12\x31\n\x07plugins\x18\x01 \x03(\x0b\x32 .swarm.containerd.Plugins.Plugin\x1a\x86\x01\n\x06Plugin\x12\x0c\n\x04type\x18\x01 \x01(\t\x12>\n\x07\x65xports\x18\x05 \x03(\x0b\x32-.swarm.containerd.Plugins.Plugin.ExportsEntry\x1a.\n\x0c\x45xportsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aswarm_api/containerd.proto\x12\x10swarm.containerd\"\xc5\x01\n\x07Plugins\x12\x31\n\x07plugins\x18\x01 \x03(\x0b\x32 .swarm.containerd.Plugins.Plugin\x1a\x86\x01\n\x06Plugin\x12\x0c\n\x04type\x18\x01 \x01(\t\x12>\n\x07\x65xports\x18\x05 \x03(\x0b\x32-.swarm.containerd.Plugins.Plugin.ExportsEntry\x1a.\n\x0c\x45xportsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42%\n\x10swarm.containerdZ\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.containerd_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\020swarm.containerdZ\021raftswarm/swarmv1'
   _globals['_PLUGINS_PLUGIN_EXPORTSENTRY']._loaded_options = None
   _globals['_PLUGINS_PLUGIN_EXPORTSENTRY']._serialized_options = b'8\001'
   _globals['_PLUGINS']._serialized_start=49

@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/docker_view.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"\x1b\n\x0b\x44ockerBytes\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32k\n\nDockerView\x12]\n\x11\x43onnectDockerView\x12\x15.swarm.v1.DockerBytes\x1a\x15.swarm.v1.DockerBytes\"\x16\xa2\xbb\x18\x0eworker,manager\xc0\xbc\x18\x01(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/docker_view.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"\x1b\n\x0b\x44ockerBytes\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32k\n\nDockerView\x12]\n\x11\x43onnectDockerView\x12\x15.swarm.v1.DockerBytes\x1a\x15.swarm.v1.DockerBytes\"\x16\xa2\xbb\x18\x0eworker,manager\xc0\xbc\x18\x01(\x01\x30\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.docker_view_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_DOCKERVIEW'].methods_by_name['ConnectDockerView']._loaded_options = None
   _globals['_DOCKERVIEW'].methods_by_name['ConnectDockerView']._serialized_options = b'\242\273\030\016worker,manager\300\274\030\001'
   _globals['_DOCKERBYTES']._serialized_start=63

@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/floating.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\"N\n\x13\x46loatingAddressSpec\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x11\n\tinterface\x18\x02 \x01(\t\x12\x13\n\x0b\x63onstraints\x18\x03 \x03(\t\"\x86\x01\n\x0f\x46loatingAddress\x12+\n\x04spec\x18\x01 \x01(\x0b\x32\x1d.swarm.v1.FloatingAddressSpec\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x16\n\x0e\x66ormer_node_id\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\r\n\x05lease\x18\x05 \x01(\x04\"\x80\x01\n\x12\x46loatingAssignment\x12*\n\taddresses\x18\x01 \x03(\x0b\x32\x17.swarm.v1.FloatingLease\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x30\n\rrestart_grace\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"B\n\rFloatingLease\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x11\n\tinterface\x18\x02 \x01(\t\x12\r\n\x05lease\x18\x03 \x01(\x04\"z\n\x0e\x46loatingReport\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04held\x18\x02 \x01(\x08\x12\x10\n\x08obstacle\x18\x03 \x01(\t\x12\x0b\n\x03own\x18\x04 \x01(\x08\x12\x14\n\x0chook_pending\x18\x05 \x01(\x08\x12\x14\n\x0chook_failure\x18\x06 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/floating.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\"N\n\x13\x46loatingAddressSpec\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x11\n\tinterface\x18\x02 \x01(\t\x12\x13\n\x0b\x63onstraints\x18\x03 \x03(\t\"\x86\x01\n\x0f\x46loatingAddress\x12+\n\x04spec\x18\x01 \x01(\x0b\x32\x1d.swarm.v1.FloatingAddressSpec\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x16\n\x0e\x66ormer_node_id\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\r\n\x05lease\x18\x05 \x01(\x04\"\x80\x01\n\x12\x46loatingAssignment\x12*\n\taddresses\x18\x01 \x03(\x0b\x32\x17.swarm.v1.FloatingLease\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x30\n\rrestart_grace\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"B\n\rFloatingLease\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x11\n\tinterface\x18\x02 \x01(\t\x12\r\n\x05lease\x18\x03 \x01(\x04\"z\n\x0e\x46loatingReport\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04held\x18\x02 \x01(\x08\x12\x10\n\x08obstacle\x18\x03 \x01(\t\x12\x0b\n\x03own\x18\x04 \x01(\x08\x12\x14\n\x0chook_pending\x18\x05 \x01(\x08\x12\x14\n\x0chook_failure\x18\x06 \x01(\tB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.floating_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_FLOATINGADDRESSSPEC']._serialized_start=70
   _globals['_FLOATINGADDRESSSPEC']._serialized_end=148
   _globals['_FLOATINGADDRESS']._serialized_start=151

@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarm_api/node_kept_logs.proto\x12\x08swarm.v1\"<\n\x13ListKeptLogsRequest\x12\x0e\n\x06owners\x18\x01 \x03(\t\x12\x15\n\rtask_prefixes\x18\x02 \x03(\t\"A\n\x0cKeptLogsPart\x12!\n\x04logs\x18\x01 \x03(\x0b\x32\x13.swarm.v1.ListedLog\x12\x0e\n\x06owners\x18\x02 \x03(\t\"\xb3\x01\n\tListedLog\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x12\n\nservice_id\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0c\n\x04slot\x18\x05 \x01(\x04\x12\x10\n\x08\x66irst_ns\x18\x06 \x01(\x03\x12\x0f\n\x07last_ns\x18\x07 \x01(\x03\x12\r\n\x05lines\x18\x08 \x01(\x04\x12\x0e\n\x06is_cut\x18\t \x01(\x08\x12\x11\n\tlacks_end\x18\n \x01(\x08\x32W\n\x0cNodeKeptLogs\x12G\n\x0cListKeptLogs\x12\x1d.swarm.v1.ListKeptLogsRequest\x1a\x16.swarm.v1.KeptLogsPart0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarm_api/node_kept_logs.proto\x12\x08swarm.v1\"<\n\x13ListKeptLogsRequest\x12\x0e\n\x06owners\x18\x01 \x03(\t\x12\x15\n\rtask_prefixes\x18\x02 \x03(\t\"A\n\x0cKeptLogsPart\x12!\n\x04logs\x18\x01 \x03(\x0b\x32\x13.swarm.v1.ListedLog\x12\x0e\n\x06owners\x18\x02 \x03(\t\"\xb3\x01\n\tListedLog\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x12\n\nservice_id\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0c\n\x04slot\x18\x05 \x01(\x04\x12\x10\n\x08\x66irst_ns\x18\x06 \x01(\x03\x12\x0f\n\x07last_ns\x18\x07 \x01(\x03\x12\r\n\x05lines\x18\x08 \x01(\x04\x12\x0e\n\x06is_cut\x18\t \x01(\x08\x12\x11\n\tlacks_end\x18\n \x01(\x08\x32W\n\x0cNodeKeptLogs\x12G\n\x0cListKeptLogs\x12\x1d.swarm.v1.ListKeptLogsRequest\x1a\x16.swarm.v1.KeptLogsPart0\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.node_kept_logs_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_LISTKEPTLOGSREQUEST']._serialized_start=44
   _globals['_LISTKEPTLOGSREQUEST']._serialized_end=104
   _globals['_KEPTLOGSPART']._serialized_start=106

@@ -26,13 +26,14 @@ from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/reboots.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\"D\n\x12StartRebootRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"\'\n\x13StartRebootResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\"\x83\x01\n\x14\x41\x64vanceRebootRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12)\n\x05stage\x18\x03 \x01(\x0e\x32\x1a.swarm.v1.NodeReboot.Stage\x12\x15\n\rignore_budget\x18\x04 \x01(\x08\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\"@\n\x15\x41\x64vanceRebootResponse\x12\x13\n\x0bwaiting_for\x18\x01 \x01(\t\x12\x12\n\nis_routing\x18\x02 \x01(\x08\x32\xe1\x01\n\x07Reboots\x12g\n\x0bStartReboot\x12\x1c.swarm.v1.StartRebootRequest\x1a\x1d.swarm.v1.StartRebootResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate node\x12m\n\rAdvanceReboot\x12\x1e.swarm.v1.AdvanceRebootRequest\x1a\x1f.swarm.v1.AdvanceRebootResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate nodeb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/reboots.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\"D\n\x12StartRebootRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"\'\n\x13StartRebootResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\"\x83\x01\n\x14\x41\x64vanceRebootRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12)\n\x05stage\x18\x03 \x01(\x0e\x32\x1a.swarm.v1.NodeReboot.Stage\x12\x15\n\rignore_budget\x18\x04 \x01(\x08\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\"@\n\x15\x41\x64vanceRebootResponse\x12\x13\n\x0bwaiting_for\x18\x01 \x01(\t\x12\x12\n\nis_routing\x18\x02 \x01(\x08\x32\xe1\x01\n\x07Reboots\x12g\n\x0bStartReboot\x12\x1c.swarm.v1.StartRebootRequest\x1a\x1d.swarm.v1.StartRebootResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate node\x12m\n\rAdvanceReboot\x12\x1e.swarm.v1.AdvanceRebootRequest\x1a\x1f.swarm.v1.AdvanceRebootResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate nodeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.reboots_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_REBOOTS'].methods_by_name['StartReboot']._loaded_options = None
   _globals['_REBOOTS'].methods_by_name['StartReboot']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\013update node'
   _globals['_REBOOTS'].methods_by_name['AdvanceReboot']._loaded_options = None

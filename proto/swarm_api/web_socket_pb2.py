@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aswarm_api/web_socket.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"|\n\x0cRequestFrame\x12\x0c\n\x04\x63\x61ll\x18\x01 \x01(\r\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x14\n\x07request\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x0e\n\x06\x63redit\x18\x05 \x01(\r\x12\x0e\n\x06\x63\x61ncel\x18\x06 \x01(\x08\x42\n\n\x08_request\"s\n\rResponseFrame\x12\x0c\n\x04\x63\x61ll\x18\x01 \x01(\r\x12\x13\n\x06\x61nswer\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0e\n\x06\x63redit\x18\x03 \x01(\r\x12$\n\x06status\x18\x04 \x01(\x0b\x32\x14.swarm.v1.CallStatusB\t\n\x07_answer\"R\n\nCallStatus\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12%\n\x06\x64\x65tail\x18\x03 \x01(\x0b\x32\x15.swarm.v1.ErrorDetailb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aswarm_api/web_socket.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"|\n\x0cRequestFrame\x12\x0c\n\x04\x63\x61ll\x18\x01 \x01(\r\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x14\n\x07request\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x0e\n\x06\x63redit\x18\x05 \x01(\r\x12\x0e\n\x06\x63\x61ncel\x18\x06 \x01(\x08\x42\n\n\x08_request\"s\n\rResponseFrame\x12\x0c\n\x04\x63\x61ll\x18\x01 \x01(\r\x12\x13\n\x06\x61nswer\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0e\n\x06\x63redit\x18\x03 \x01(\r\x12$\n\x06status\x18\x04 \x01(\x0b\x32\x14.swarm.v1.CallStatusB\t\n\x07_answer\"R\n\nCallStatus\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12%\n\x06\x64\x65tail\x18\x03 \x01(\x0b\x32\x15.swarm.v1.ErrorDetailB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.web_socket_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_REQUESTFRAME']._serialized_start=63
   _globals['_REQUESTFRAME']._serialized_end=187
   _globals['_RESPONSEFRAME']._serialized_start=189
