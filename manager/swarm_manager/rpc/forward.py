@@ -25,7 +25,7 @@ from typing import Any
 
 import grpc
 from google.protobuf.message import Message
-from swarm_api.client.manager_channel import may_be_done
+from swarm_api.client.manager_channel import is_retried, may_be_done
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_manager.errors import (
@@ -190,7 +190,8 @@ class _HeardFromLeader:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if isinstance(error, grpc.aio.AioRpcError):
-            if error.code() == grpc.StatusCode.UNAVAILABLE:
+            # A connection that breaks has several codes, but callers' retry policies know only UNAVAILABLE.
+            if is_retried(error) and error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
                 kind = UnavailableError if may_be_done(error) else NotLeaderError
                 raise kind(error.details() or "the leader does not answer") from error
             trailing: Any = error.trailing_metadata() or ()

@@ -259,6 +259,23 @@ async def test_what_the_leader_said_decides_whether_the_outcome_is_unknown(
     assert type(ended.value) is kind
 
 
+@pytest.mark.parametrize(
+    "broken",
+    [
+        (grpc.StatusCode.UNKNOWN, "Stream removed"),
+        (grpc.StatusCode.INTERNAL, "Received RST_STREAM with error code 2"),
+        (grpc.StatusCode.CANCELLED, "CANCELLED"),
+    ],
+)
+async def test_a_broken_connection_to_the_leader_is_unavailable_whatever_grpc_calls_it(
+    forwarder: Forwarder, leadership: Leadership, other: Other, broken: tuple[grpc.StatusCode, str]
+) -> None:
+    leadership.set(address=other.address)
+    other.answer = broken
+    with pytest.raises(OutcomeUnknownError):
+        await forwarder.run(ALICE, RULE, REQUEST, local, None)
+
+
 async def test_a_call_is_forwarded_only_once(forwarder: Forwarder, leadership: Leadership, other: Other) -> None:
     leadership.set(address=other.address)
     with pytest.raises(UnavailableError):
