@@ -4462,8 +4462,11 @@ class WatchRequest(_message.Message):
     KINDS_FIELD_NUMBER: _builtins.int
     RESUME_FROM_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
     resume_from: _builtins.int
     """0: only what comes from now on"""
+    heartbeats: _builtins.bool
+    """after 5 s without a message, send one without events"""
     @_builtins.property
     def kinds(self) -> _containers.RepeatedScalarFieldContainer[_objects_pb2.ObjectKind.ValueType]:
         """empty: all but secrets' data"""
@@ -4476,10 +4479,11 @@ class WatchRequest(_message.Message):
         kinds: _abc.Iterable[_objects_pb2.ObjectKind.ValueType] | None = ...,
         resume_from: _builtins.int = ...,
         filter: Global___Filter | None = ...,
+        heartbeats: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "kinds", b"kinds", "resume_from", b"resume_from"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "heartbeats", b"heartbeats", "kinds", b"kinds", "resume_from", b"resume_from"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -211,11 +211,14 @@ class ReadEventsRequest(_message.Message):
     FILTER_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     TAIL_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
     after: _builtins.int
     """continue after this position; unset: begin at `since`"""
     stale: _builtins.bool
     tail: _builtins.int
     """The first message has the latest events that match, up to this many and at most 2000. `after` is ignored."""
+    heartbeats: _builtins.bool
+    """after 5 s without a message, send one without events"""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp:
         """unset: only what happens from now on"""
@@ -235,10 +238,11 @@ class ReadEventsRequest(_message.Message):
         filter: Global___EventFilter | None = ...,
         stale: _builtins.bool = ...,
         tail: _builtins.int = ...,
+        heartbeats: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "since", b"since", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "since", b"since", "stale", b"stale", "tail", b"tail", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "heartbeats", b"heartbeats", "since", b"since", "stale", b"stale", "tail", b"tail", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after: _TypeAlias = _typing.Literal["after"]  # noqa: Y015
     _WhichOneofArgType__after: _TypeAlias = _typing.Literal["_after", b"_after"]  # noqa: Y015

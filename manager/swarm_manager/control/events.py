@@ -8,6 +8,7 @@ Theory of operation
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from functools import partial
@@ -28,7 +29,7 @@ from swarm_manager.core.state.times import ns
 from swarm_manager.errors import TooOldError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
-from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
+from swarm_manager.store.leader_contact import HEARTBEAT_S, POLL_INTERVAL_S, LeaderContact
 
 _AT_ONCE = 500  # events that are read before other tasks of the event loop run
 _MAX_TAIL = 2000
@@ -44,6 +45,7 @@ class EventRpcs(ServicerBase):
         first = await self._first_message(request, log)
         sent = position = first.position
         yield first
+        sent_at = time.monotonic()
         async with aclosing(self._polls(request)) as polls:
             async for _ in polls:
                 is_over = self._is_over(request)
@@ -54,10 +56,13 @@ class EventRpcs(ServicerBase):
                     position = reached
                     if found or position - sent >= _AT_ONCE:
                         yield ReadEventsResponse(position=position, events=self._linked(found))
-                        sent = position
+                        sent, sent_at = position, time.monotonic()
                 if is_over:
                     yield ReadEventsResponse(position=position, complete=True)
                     return
+                if request.heartbeats and time.monotonic() - sent_at >= HEARTBEAT_S:
+                    yield ReadEventsResponse(position=position)
+                    sent, sent_at = position, time.monotonic()
 
     async def _first_message(self, request: ReadEventsRequest, log: BoundedLog) -> ReadEventsResponse:
         if request.tail:

@@ -6,7 +6,8 @@ Theory of operation
     version, in order, once, whichever managers it watches on the way.
 
     A commit without anything that the client asked for makes no message, but its version is announced within
-    PROGRESS_S: the client can resume from there, and knows that it has seen everything up to it.
+    PROGRESS_S: the client can resume from there, and knows that it has seen everything up to it.  A client that
+    asks for heartbeats gets that version again while nothing happens.
 
     A manager that has been cut off learns of no commit.  It ends its watches (`store/leader_contact.py`), so that the
     clients continue on another one.
@@ -27,7 +28,7 @@ from swarm_manager.core.state.times import timestamp
 from swarm_manager.errors import TooOldError
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import Batch
-from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
+from swarm_manager.store.leader_contact import HEARTBEAT_S, POLL_INTERVAL_S, LeaderContact
 from swarm_manager.store.lookup import matches
 
 PROGRESS_S = 1.0
@@ -56,7 +57,9 @@ class WatchRpcs(ServicerBase):
                 yield message
                 sent, sent_at = message.version, time.monotonic()
             reached = fresh[-1].index if fresh else reached
-            if reached > sent and time.monotonic() - sent_at >= PROGRESS_S:
+            silent_s = time.monotonic() - sent_at
+            has_progress = reached > sent and silent_s >= PROGRESS_S
+            if has_progress or (request.heartbeats and silent_s >= HEARTBEAT_S):
                 yield WatchMessage(version=reached)
                 sent, sent_at = reached, time.monotonic()
 
@@ -68,6 +71,10 @@ class WatchRpcs(ServicerBase):
                 f"The cluster is at version {current}, so version {resume_from} is from before it was restored or "
                 "recovered; list again, then watch from there."
             )
+        if resume_from:
+            # A forgotten version is refused before the first message. After it, gRPC's retry policy would ask no other
+            # manager, and a client would take each refusal for that of a watch that had worked.
+            await anext(self._store.follow(resume_from, idle_s=0))
         return resume_from or current
 
 

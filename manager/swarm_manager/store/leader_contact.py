@@ -9,6 +9,8 @@ from swarm_manager.store.interface import Store
 #: that is cut off ends within 4 s.
 CUT_OFF_AFTER_S = 1.5
 POLL_INTERVAL_S = 0.5
+#: A stream of news whose client asks for `heartbeats` is silent for no longer.
+HEARTBEAT_S = 5.0
 
 
 class LeaderContact:

@@ -26,6 +26,8 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
     "DeployStackRequest.pull_once",  # it stores the pull policy, as it always did
+    "WatchRequest.heartbeats",  # a client that misses them resumes, and loses nothing
+    "ReadEventsRequest.heartbeats",  # likewise
     "ImageOnNode.is_pulled",  # only nodes set it
     "Standalone.default_network",  # only the manager sets it
     "BackupPolicy.never_tested",  # the previous release has no default tests

@@ -111,6 +111,19 @@ async def test_a_manager_that_is_cut_off_ends_the_stream(monkeypatch: pytest.Mon
         await anext(messages)
 
 
+async def test_heartbeats_have_the_position_and_skip_no_event(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(events, "HEARTBEAT_S", 0.0)
+    log = Log()
+    manager = Manager(log)
+    write(log, "a")
+    manager.apply()
+    messages = EventRpcs(manager.store).ReadEvents(ReadEventsRequest(heartbeats=True))
+    assert [await anext(messages) for _ in range(3)] == [ReadEventsResponse(position=1)] * 3
+    write(log, "b")
+    manager.apply()
+    assert await read(messages, 1) == (2, ["b"])
+
+
 async def test_the_stream_ends_at_the_time_it_was_asked_for() -> None:
     log = Log()
     manager = Manager(log)

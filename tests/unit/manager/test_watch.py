@@ -235,6 +235,36 @@ async def test_progress_is_announced_when_a_filter_hides_everything() -> None:
     assert await anext(messages) == WatchMessage(version=4)
 
 
+async def test_heartbeats_repeat_the_version_until_the_manager_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "HEARTBEAT_S", 0.0)
+    log = Log()
+    log.write("x")
+    manager = Manager(log)
+    manager.apply()
+    plain = manager.rpcs.Watch(WatchRequest())
+    await anext(plain)
+    next_plain = asyncio.ensure_future(anext(plain))
+    beating = manager.rpcs.Watch(WatchRequest(heartbeats=True))
+    assert [await anext(beating) for _ in range(4)] == [WatchMessage(version=1)] * 4
+    manager.is_cut_off = True
+    with pytest.raises(UnavailableError):
+        await anext(beating)
+    with pytest.raises(UnavailableError):  # and no message came before
+        await next_plain
+
+
+async def test_a_forgotten_version_is_refused_before_the_first_message() -> None:
+    log = Log()
+    log.write("x")
+    log.write("y")
+    leader = Manager(log)
+    leader.apply()
+    restarted = Manager(log, leader.store.snapshot)
+    await settle()
+    with pytest.raises(TooOldError, match="remembered from version 2"):
+        await anext(restarted.rpcs.Watch(WatchRequest(resume_from=1)))
+
+
 async def test_a_version_of_the_future_is_of_another_past() -> None:
     log = Log()
     log.write("x")
