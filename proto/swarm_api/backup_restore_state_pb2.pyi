@@ -77,6 +77,7 @@ class BackupRestore(_message.Message):
     LIVE_FIELD_NUMBER: _builtins.int
     PLAN_ID_FIELD_NUMBER: _builtins.int
     LOADED_VOLUMES_FIELD_NUMBER: _builtins.int
+    WAS_CANCELLED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
@@ -121,6 +122,8 @@ class BackupRestore(_message.Message):
     """see RestoreBackupsRequest"""
     plan_id: _builtins.str
     """that was confirmed; a client that missed the answer finds its restores by it"""
+    was_cancelled: _builtins.bool
+    """FAILED at a user's wish; not set by managers of 0.4"""
     @_builtins.property
     def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """other volumes and folders that the load may write; they are replaced with it"""
@@ -161,12 +164,15 @@ class BackupRestore(_message.Message):
         live: _builtins.bool = ...,
         plan_id: _builtins.str = ...,
         loaded_volumes: _abc.Iterable[Global___LoadedVolume] | None = ...,
+        was_cancelled: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled", "was_cancelled", b"was_cancelled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_lost", b"was_lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled", "companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_cancelled", b"was_cancelled", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__was_cancelled: _TypeAlias = _typing.Literal["was_cancelled"]  # noqa: Y015
+    _WhichOneofArgType__was_cancelled: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__was_cancelled) -> _WhichOneofReturnType__was_cancelled | None: ...
 
 Global___BackupRestore: _TypeAlias = BackupRestore  # noqa: Y015
 
@@ -216,6 +222,7 @@ class BackupTest(_message.Message):
     OBSTACLE_FIELD_NUMBER: _builtins.int
     LOADED_S_FIELD_NUMBER: _builtins.int
     LOADED_BYTES_FIELD_NUMBER: _builtins.int
+    CANCELLED_S_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """set while one is under way"""
     snapshot_id: _builtins.str
@@ -238,6 +245,8 @@ class BackupTest(_message.Message):
     """when a test last loaded a dump; 0: never, or only under 0.4"""
     loaded_bytes: _builtins.int
     """the size of that dump"""
+    cancelled_s: _builtins.int
+    """equal to `ended_s` if a user cancelled the latest; not set by managers of 0.4"""
     def __init__(
         self,
         *,
@@ -252,11 +261,14 @@ class BackupTest(_message.Message):
         obstacle: _builtins.str = ...,
         loaded_s: _builtins.int = ...,
         loaded_bytes: _builtins.int = ...,
+        cancelled_s: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_cancelled_s", b"_cancelled_s", "cancelled_s", b"cancelled_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "id", b"id", "is_default", b"is_default", "loaded_bytes", b"loaded_bytes", "loaded_s", b"loaded_s", "obstacle", b"obstacle", "rest_until_s", b"rest_until_s", "snapshot_id", b"snapshot_id", "started_s", b"started_s", "was_loaded", b"was_loaded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cancelled_s", b"_cancelled_s", "cancelled_s", b"cancelled_s", "ended_s", b"ended_s", "error", b"error", "id", b"id", "is_default", b"is_default", "loaded_bytes", b"loaded_bytes", "loaded_s", b"loaded_s", "obstacle", b"obstacle", "rest_until_s", b"rest_until_s", "snapshot_id", b"snapshot_id", "started_s", b"started_s", "was_loaded", b"was_loaded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__cancelled_s: _TypeAlias = _typing.Literal["cancelled_s"]  # noqa: Y015
+    _WhichOneofArgType__cancelled_s: _TypeAlias = _typing.Literal["_cancelled_s", b"_cancelled_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cancelled_s) -> _WhichOneofReturnType__cancelled_s | None: ...
 
 Global___BackupTest: _TypeAlias = BackupTest  # noqa: Y015

@@ -43,6 +43,7 @@ class BackupSeries(_message.Message):
     CHECK_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
     PRUNING_HOST_FIELD_NUMBER: _builtins.int
+    PRUNE_MET_DAMAGE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     since_s: _builtins.int
@@ -51,6 +52,8 @@ class BackupSeries(_message.Message):
     """why they are still there"""
     pruning_host: _builtins.str
     """the machine that is deleting from the repository, and has locked it"""
+    prune_met_damage: _builtins.bool
+    """`prune_error` is of a damaged or vanished repository; not set by 0.4"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -113,12 +116,15 @@ class BackupSeries(_message.Message):
         check: _backup_target_state_pb2.RepositoryCheck | None = ...,
         lost: _abc.Iterable[Global___BackupRecord] | None = ...,
         pruning_host: _builtins.str = ...,
+        prune_met_damage: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "check", b"check", "last", b"last", "meta", b"meta", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_prune_met_damage", b"_prune_met_damage", "baseline", b"baseline", "check", b"check", "last", b"last", "meta", b"meta", "prune_met_damage", b"prune_met_damage", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "check", b"check", "expired", b"expired", "id", b"id", "last", b"last", "lost", b"lost", "meta", b"meta", "prune_error", b"prune_error", "pruning_host", b"pruning_host", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_prune_met_damage", b"_prune_met_damage", "baseline", b"baseline", "check", b"check", "expired", b"expired", "id", b"id", "last", b"last", "lost", b"lost", "meta", b"meta", "prune_error", b"prune_error", "prune_met_damage", b"prune_met_damage", "pruning_host", b"pruning_host", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__prune_met_damage: _TypeAlias = _typing.Literal["prune_met_damage"]  # noqa: Y015
+    _WhichOneofArgType__prune_met_damage: _TypeAlias = _typing.Literal["_prune_met_damage", b"_prune_met_damage"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__prune_met_damage) -> _WhichOneofReturnType__prune_met_damage | None: ...
 
 Global___BackupSeries: _TypeAlias = BackupSeries  # noqa: Y015
 
@@ -416,6 +422,7 @@ class BackupOutcome(_message.Message):
     ENDED_S_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
+    MET_DAMAGE_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     """see BackupRun.id"""
     ended_s: _builtins.int
@@ -424,6 +431,8 @@ class BackupOutcome(_message.Message):
     """why it failed; empty: it is recorded"""
     failures: _builtins.int
     """in a row"""
+    met_damage: _builtins.bool
+    """it failed on a damaged or vanished repository; not set by managers of 0.4"""
     def __init__(
         self,
         *,
@@ -431,11 +440,14 @@ class BackupOutcome(_message.Message):
         ended_s: _builtins.int = ...,
         error: _builtins.str = ...,
         failures: _builtins.int = ...,
+        met_damage: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "met_damage", b"met_damage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "failures", b"failures", "run_id", b"run_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "ended_s", b"ended_s", "error", b"error", "failures", b"failures", "met_damage", b"met_damage", "run_id", b"run_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__met_damage: _TypeAlias = _typing.Literal["met_damage"]  # noqa: Y015
+    _WhichOneofArgType__met_damage: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__met_damage) -> _WhichOneofReturnType__met_damage | None: ...
 
 Global___BackupOutcome: _TypeAlias = BackupOutcome  # noqa: Y015

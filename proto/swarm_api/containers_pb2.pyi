@@ -16,6 +16,7 @@ from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import objects_pb2 as _objects_pb2
+from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -1047,21 +1048,25 @@ class LogEnd(_message.Message):
     LOG_FIELD_NUMBER: _builtins.int
     PROBLEM_FIELD_NUMBER: _builtins.int
     AGAIN_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
     log: _builtins.str
     problem: _builtins.str
     """why not all was read, one sentence; empty: all was"""
     again: _builtins.bool
     """more may be there later: read it again, from the last line on"""
+    reason: _types_pb2.ErrorReason.ValueType
+    """of the problem"""
     def __init__(
         self,
         *,
         log: _builtins.str = ...,
         problem: _builtins.str = ...,
         again: _builtins.bool = ...,
+        reason: _types_pb2.ErrorReason.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["again", b"again", "log", b"log", "problem", b"problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["again", b"again", "log", b"log", "problem", b"problem", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -473,12 +473,15 @@ class NodeStatus(_message.Message):
     SINCE_FIELD_NUMBER: _builtins.int
     EXPECTED_BY_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
+    IS_HELD_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
     """where other nodes send overlay traffic"""
     left: _builtins.bool
     """DOWN because its machine left the cluster; not set while the cluster version is 0.1"""
+    is_held: _builtins.bool
+    """DOWN with many others, so its tasks wait for their turn. Not set while the cluster version is 0.4 or earlier."""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -494,12 +497,15 @@ class NodeStatus(_message.Message):
         since: _timestamp_pb2.Timestamp | None = ...,
         expected_by: _timestamp_pb2.Timestamp | None = ...,
         left: _builtins.bool = ...,
+        is_held: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["expected_by", b"expected_by", "since", b"since"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_held", b"_is_held", "expected_by", b"expected_by", "is_held", b"is_held", "since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "expected_by", b"expected_by", "left", b"left", "message", b"message", "since", b"since", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_held", b"_is_held", "address", b"address", "expected_by", b"expected_by", "is_held", b"is_held", "left", b"left", "message", b"message", "since", b"since", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_held: _TypeAlias = _typing.Literal["is_held"]  # noqa: Y015
+    _WhichOneofArgType__is_held: _TypeAlias = _typing.Literal["_is_held", b"_is_held"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_held) -> _WhichOneofReturnType__is_held | None: ...
 
 Global___NodeStatus: _TypeAlias = NodeStatus  # noqa: Y015
 

@@ -186,6 +186,34 @@ PATH_KIND_FILE: PathKind.ValueType  # 3
 """anything but a folder"""
 Global___PathKind: _TypeAlias = PathKind  # noqa: Y015
 
+class _ErrorReason:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReason.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ERROR_REASON_UNSPECIFIED: _ErrorReason.ValueType  # 0
+    """none of these, or the sender runs 0.4"""
+    ERROR_REASON_NODE_DOWN: _ErrorReason.ValueType  # 1
+    """the node that would answer is down"""
+    ERROR_REASON_LOG_REMOVED: _ErrorReason.ValueType  # 2
+    """a task or its container was removed, and its log with it"""
+    ERROR_REASON_BACKUP_DAMAGED: _ErrorReason.ValueType  # 3
+    """a repository of backups is damaged, or has vanished"""
+
+class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
+    """What has gone wrong, where the status code is too coarse to act on."""
+
+ERROR_REASON_UNSPECIFIED: ErrorReason.ValueType  # 0
+"""none of these, or the sender runs 0.4"""
+ERROR_REASON_NODE_DOWN: ErrorReason.ValueType  # 1
+"""the node that would answer is down"""
+ERROR_REASON_LOG_REMOVED: ErrorReason.ValueType  # 2
+"""a task or its container was removed, and its log with it"""
+ERROR_REASON_BACKUP_DAMAGED: ErrorReason.ValueType  # 3
+"""a repository of backups is damaged, or has vanished"""
+Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
+
 @_typing.final
 class Version(_message.Message):
     """The version of an object: the Raft index of the commit that wrote it. Updates name the version they are based on."""
