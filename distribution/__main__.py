@@ -1,7 +1,6 @@
 """The command `scripts/package`."""
 
 import argparse
-import functools
 import os
 import platform
 import sys
@@ -12,9 +11,10 @@ from pathlib import Path
 from swarm_cli.main import cli
 from swarm_cli.packaging import deb
 from swarm_cli.packaging.environment import PROCESSORS
+from swarm_cli.packaging.installation import Installation
 from swarm_cli.packaging.programs import BuildError
 
-from distribution import image
+from distribution import compiled_maps, image
 from distribution.page import PageError
 from distribution.wheel import Wheel
 from testbed.errors import TestbedError
@@ -28,7 +28,14 @@ Builds what people install (docs/start/install.md), and prints the files' names.
   deb     one package for Debian 12 and 13 and Ubuntu 24.04 and 26.04, with all Python packages in it
   image   a container image, for `docker load`
 """
-_BUILDERS: dict[str, Callable[..., Path]] = {"deb": functools.partial(deb.build, cli=cli), "image": image.build}
+
+
+def _build_deb(installation: Installation, architecture: str, work: Path) -> Path:
+    compiled = compiled_maps.files_for(installation, architecture, work / "compiled")
+    return deb.build(installation, architecture, work, cli, compiled)
+
+
+_BUILDERS: dict[str, Callable[..., Path]] = {"deb": _build_deb, "image": image.build}
 _KINDS = ("wheel", *_BUILDERS)
 
 

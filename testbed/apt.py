@@ -33,9 +33,10 @@ class Package:
 class Apt:
     """apt for another release of Debian, with lists and packages in a folder of its own."""
 
-    def __init__(self, folder: Path, release: str) -> None:
+    def __init__(self, folder: Path, release: str, architecture: str = "") -> None:
         stable.check_release(release)
         self._folder = folder
+        self._architecture = architecture  # empty: this machine's
         (folder / "lists" / "partial").mkdir(parents=True, exist_ok=True)
         (folder / "status").touch()
         (folder / "apt.conf").write_text("".join(f"#clear {name};\n" for name in _IGNORED_SETTINGS))
@@ -93,6 +94,8 @@ class Apt:
             "APT::Install-Recommends": "false",
             "APT::Sandbox::User": "root",
         }
+        if self._architecture:
+            settings |= {"APT::Architecture": self._architecture, "APT::Architectures": self._architecture}
         options = [word for key, value in settings.items() for word in ("-o", f"{key}={value}")]
         argv = ["env", "LC_ALL=C", program, "-q", "-c", "apt.conf", *options, *words]
         return run(["sh", "-c", 'cd "$0" && exec "$@"', self._folder, *argv], timeout_s=timeout_s).stdout

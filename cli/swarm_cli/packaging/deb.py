@@ -3,6 +3,7 @@
 import hashlib
 import shutil
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 import click
@@ -30,10 +31,21 @@ def file_name(version: str, architecture: str) -> str:
     return f"raftswarm_{version}_{architecture}.deb"
 
 
-def build(installation: Installation, architecture: str, work: Path, cli: click.Command) -> Path:
-    """Build the package in the folder `work`, with the man pages of `cli`. Return its file, or raise BuildError."""
+def build(
+    installation: Installation,
+    architecture: str,
+    work: Path,
+    cli: click.Command,
+    compiled: Mapping[Path, Path] | None = None,
+) -> Path:
+    """Build the package in the folder `work`, with the man pages of `cli`. Return its file, or raise BuildError.
+
+    `compiled` has the extension modules that no wheel has, by their names in site-packages.
+    """
     root = work / "root"
     environment.install(installation, architecture, PYTHONS, root)
+    for name, module in (compiled or {}).items():
+        shutil.copyfile(module, environment.site_packages(root, PYTHONS[0]) / name)
     _add_bytecode(root)
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())

@@ -16,7 +16,7 @@ PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}  # Debian's name: the wheel
 OLDEST_LIBC = "2.36"  # Debian 12's
 _HOME = "usr/lib/raftswarm"
 _WHEELS_ONLY = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # it has no wheel, and is plain Python
-#: immutables has no wheel for these. They use its slower code in Python, which the other wheels have.
+#: immutables has no wheel for these. Unless `scripts/package` compiles it, they use its slower code in Python.
 _WITHOUT_IMMUTABLES = ("3.14",)
 _ONLY_FOR_BUILDS = ("uv", "zstandard")  # large, and of no use to a node
 _NOT_RUN = (".c", ".cc", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi", ".pyc")
