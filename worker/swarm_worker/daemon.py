@@ -10,7 +10,6 @@ import signal
 import sys
 import threading
 
-import structlog
 from swarm_api.node_file import NodeFile
 from swarm_api.runtime import logs
 
@@ -20,7 +19,7 @@ from swarm_worker.errors import ConfigError, StateError, WorkerError
 from swarm_worker.net.reconciler import Network
 from swarm_worker.tasks.runtime import Runtime
 
-log = structlog.get_logger(__name__)
+log = logs.get_logger(__name__)
 
 
 def main(arguments: list[str] | None = None) -> int:

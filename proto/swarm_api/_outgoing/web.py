@@ -7,11 +7,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
-import structlog
 
 from swarm_api._outgoing.rules import proxy_for
+from swarm_api.runtime import logs
 
-_log = structlog.get_logger("outgoing")
+_log = logs.get_logger("outgoing")
 _TUNNEL_TIMEOUT = aiohttp.ClientTimeout(connect=4)  # leaves the callers time for a direct connection
 # After each of these, nothing has reached the server.
 _NO_TUNNEL = (

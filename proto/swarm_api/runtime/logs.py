@@ -3,7 +3,12 @@
 import logging
 import sys
 
-import structlog
+from swarm_api.runtime._unwanted import unimportable
+
+with unimportable("rich"):  # structlog would load it for tracebacks in colour, and a daemon would keep 4 MiB
+    import structlog
+
+get_logger = structlog.get_logger  # for a program's first module, which must not import structlog itself
 
 
 def configure(level: str, style: str) -> None:
