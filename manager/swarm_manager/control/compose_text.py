@@ -89,6 +89,11 @@ class ComposeLoader:
 
     async def load(self, request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
         """Return the request with the specs of its text, and the warnings.  One that has specs is returned as it is."""
+        if request.prune and not (request.source or request.services or request.keep_services):
+            raise BadRequestError(
+                "An empty 'source' with 'prune' would remove every service of the stack; send the compose file's "
+                "text, or call RemoveStack."
+            )
         if not _is_text(request):
             return request, []
         view = await self._store.read()

@@ -92,6 +92,14 @@ def test_a_text_without_services_removes_nothing(stacks, cluster):
     assert services(cluster) == {"shop_web"}
 
 
+@pytest.mark.parametrize("given", [{}, {"folder": "/shop"}, {"networks": [{"annotations": {"name": "shop_back"}}]}])
+def test_an_empty_source_prunes_nothing(stacks, cluster, given):
+    stacks.deploy_compose("shop", WEB)
+    with pytest.raises(RequestError, match="would remove every service"):
+        stacks.deploy(DeployStackRequest(name="shop", prune=True, **given))
+    assert services(cluster) == {"shop_web"}
+
+
 def test_prune_keeps_the_services_of_other_profiles(stacks, cluster):
     stacks.deploy_compose("shop", SHOP, profiles=["debug"], **GIVEN)
     stacks.deploy_compose("shop", SHOP, prune=True, **GIVEN)

@@ -452,7 +452,7 @@ async def test_no_one_adds_to_the_stack_of_others(ask: Ask, store: MemoryStore) 
 async def test_a_rollback_needs_the_permissions_of_its_changes(ask: Ask, store: MemoryStore) -> None:
     """The stack is from before there were revisions."""
     store.put(role("stacks", "get *", "update stack"), person("sam", "stacks@shop"))
-    await ask("bob", "DeployStack", api.DeployStackRequest(name="shop", prune=True))
+    await ask("bob", "DeployStack", api.DeployStackRequest(name="shop", prune=True, keep_services=["shop_other"]))
     history = await ask("vera", "GetStackHistory", api.GetRequest(id="shop"))
     assert [(one.number, one.changed_by) for one in history.revisions] == [(2, "bob"), (1, "")]
     for who in ("vera", "sam"):
@@ -476,6 +476,7 @@ async def test_edits_and_diffs_of_a_stack_show_nothing_hidden(ask: Ask, store: M
 async def test_each_object_of_a_stack_is_checked(ask: Ask, store: MemoryStore) -> None:
     def deploy(stack: str, *names: str, **options: bool) -> api.DeployStackRequest:
         request = api.DeployStackRequest(name=stack, **options)  # type: ignore[arg-type]
+        request.keep_services.append(f"{stack}_of_another_profile")
         for name in names:
             request.configs.add(data=b"x").annotations.name = name
         return request
