@@ -1,62 +1,84 @@
-"""How long a person waits for the command line itself.
+"""What the command line itself costs: the CPU time of everyday commands, on a manager's host.
 
-Measured   wall seconds of `swarm-cli --help` and of `swarm-cli node ls` (five nodes), run on a manager's host
-Clock      around the whole process, with what it takes to enter the host, which the floor has too
-Floor      `python -c pass` with the interpreter that swarm-cli runs on; peer: `docker --help`, `docker node ls`
+Measured   user and system time of the command, with its output piped. The time that it takes to enter the host is
+           measured with `true` in each round, and subtracted. The daemons' work is not counted
+Project    six services, two of them with a task. It is deployed before, so `up -d` finds nothing to change
+Peer       Docker 28's client, with the same file on Docker Swarm 28 on the same three hosts; floor: `python -c pass`
 Order      all commands in turn, --rounds times, so that what slows the machine down slows all
 """
 
 from __future__ import annotations
 
+import resource
+import shlex
 import sys
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
-from bench.arena import both_up, parser
-from bench.figures import Figure, Limit, Report
-from bench.side import wait_healthy
+import yaml
+
+from bench.arena import Arena, parser
+from bench.deploys_site import sides_up
+from bench.figures import Check, Figure, Limit, Report
+from bench.side import COMMAND, STOP_SIGNAL
 from testbed.host import Host
 
-SETTLE_S = 2.0
-COMMANDS: Mapping[str, Sequence[str]] = {
-    "swarm-cli --help": ["swarm-cli", "--help"],
-    "swarm-cli node ls": ["swarm-cli", "node", "ls"],
-    "python -c pass": [sys.executable, "-c", "pass"],
-    "docker --help": ["docker", "--help"],
-    "docker node ls": ["docker", "node", "ls"],
-}
+_STACK = "shop"
+_UP = "swarm-cli up -d"
+_DEPLOY = f"docker stack deploy --detach --resolve-image never -c compose.yaml peer-{_STACK}"
+_AIM = (Limit("ratio", 2.5),)
 # What is ours, what it is compared with, and its aim.
 ROWS = (
-    ("swarm-cli --help", "python -c pass", (Limit("median", 0.25),)),
+    ("swarm-cli ps", f"docker stack ps peer-{_STACK}", _AIM),
+    ("swarm-cli service ls", "docker service ls", _AIM),
+    (_UP, _DEPLOY, ()),
     ("swarm-cli --help", "docker --help", ()),
-    ("swarm-cli node ls", "python -c pass", (Limit("median", 0.5),)),
-    ("swarm-cli node ls", "docker node ls", ()),
+    ("swarm-cli --help", f"{shlex.quote(sys.executable)} -c pass", ()),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    options = parser(__doc__, rounds=10).parse_args(argv)
+    options = parser(__doc__, rounds=15).parse_args(argv)
     report = Report("cli")
-    with both_up(options.testbed) as (_, ours, peer):
-        wait_healthy(ours)
-        wait_healthy(peer)
-        time.sleep(SETTLE_S)
-        times = _times(ours.hosts[0], options.rounds)
-    report.figures += [Figure(what, "s", times[what], times[other], other, limits) for what, other, limits in ROWS]
+    times: dict[str, list[float]] = {line: [] for ours, theirs, _ in ROWS for line in (ours, theirs)}
+    entering = []
+    with sides_up(options.testbed) as (arena, _ours, peer):
+        host = arena.hosts[0]
+        _write_project(arena, host)
+        for line in (_UP, _DEPLOY, *times):  # so that all find their files in memory, and Python its bytecode
+            _run(host, line)
+        for _ in range(options.rounds):
+            entering.append(_cpu_ms(host, "true"))
+            for line, samples in times.items():
+                samples.append(_cpu_ms(host, line) - entering[-1])
+        client = _run(host, "docker --version").strip()
+    report.figures += [Figure(ours, "ms", times[ours], times[theirs], theirs, aim) for ours, theirs, aim in ROWS]
+    report.figures.append(Figure("entering the host, which is subtracted", "ms", entering))
+    report.checks.append(Check("the peer's client is of Docker 28", "version 28." in client, f"{client}; {peer.name}"))
     report.print()
-    return 0
+    return int(report.failed)
 
 
-def _times(host: Host, rounds: int) -> dict[str, list[float]]:
-    for argv in COMMANDS.values():
-        host.run(argv)  # so that all find their files in memory
-    times: dict[str, list[float]] = {what: [] for what in COMMANDS}
-    for _ in range(rounds):
-        for what, argv in COMMANDS.items():
-            start = time.monotonic()
-            host.run(argv)
-            times[what].append(time.monotonic() - start)
-    return times
+def _write_project(arena: Arena, host: Host) -> None:
+    """Write the compose file. Docker Swarm's virtual IPs need IPVS, which not every kernel has."""
+    service = {"image": arena.image_id, "command": list(COMMAND), "stop_signal": STOP_SIGNAL}
+    services = {
+        f"s{number}": {**service, "deploy": {"replicas": int(number < 2), "endpoint_mode": "dnsrr"}}
+        for number in range(6)
+    }
+    (host.folder / _STACK).mkdir()
+    (host.folder / _STACK / "compose.yaml").write_text(yaml.safe_dump({"services": services}))
+
+
+def _run(host: Host, line: str) -> str:
+    """Run a command line in the project's folder, and return its output."""
+    return host.run(["env", "-C", host.folder / _STACK, *shlex.split(line)]).stdout
+
+
+def _cpu_ms(host: Host, line: str) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    _run(host, line)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1000
 
 
 if __name__ == "__main__":
