@@ -31,7 +31,8 @@ _LONGEST_PAUSE_S = 1.5
 _CLI_MODULES = (
     "swarm_cli.main",
     "swarm_api.client.client",
-    *(f"swarm_cli.commands.{name}" for name in ("info", "network", "node", "service", "stack")),
+    *(f"swarm_cli.commands.{name}" for name in ("info", "network", "node", "service", "stack", "up")),
+    *(f"swarm_cli.commands.service_{name}" for name in ("details", "scaling", "specs")),
 )
 
 Document = dict[str, Any]

@@ -16,8 +16,8 @@ from typing import Any
 
 #: Imported for every command that asks a manager, and used by few. The last is protobuf's fallback in pure Python.
 RARELY_USED = (
-    "asyncio", "calendar", "grpc.aio", "hashlib", "pkgutil", "secrets", "shutil", "socket", "ssl", "tempfile",
-    "tomllib", "traceback", "google.protobuf.internal.python_message",
+    "asyncio", "base64", "calendar", "csv", "grpc.aio", "hashlib", "ipaddress", "pkgutil", "secrets", "selectors",
+    "shutil", "socket", "ssl", "tempfile", "tomllib", "traceback", "google.protobuf.internal.python_message",
 )  # fmt: skip
 _withdrawing = threading.Lock()
 

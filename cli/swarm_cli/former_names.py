@@ -1,4 +1,4 @@
-"""Keeps moved names importable from their modules of release 0.2, where type checkers do not see them."""
+"""Keeps moved names importable from their modules of earlier releases, where type checkers do not see them."""
 
 import sys
 from importlib import import_module
@@ -14,7 +14,15 @@ MOVED = {
     "swarm_cli.actions.wait": {"name_if_down": _FORMER_ACTIONS},
     "swarm_cli.commands.project": {
         "down": "swarm_cli.commands.down",
+        "logs": "swarm_cli.commands.logs",
+        "up": "swarm_cli.commands.up",
         **dict.fromkeys(_RUNNING, "swarm_cli.commands.project_running"),
+    },
+    "swarm_cli.commands.service": {
+        **dict.fromkeys(("inspect", "logs"), "swarm_cli.commands.service_details"),
+        **dict.fromkeys(("scale", "rebalance"), "swarm_cli.commands.service_scaling"),
+        **dict.fromkeys(("create", "update", "name_from_image"), "swarm_cli.commands.service_specs"),
+        **dict.fromkeys(("pause", "resume", "promote"), "swarm_cli.commands.service_updates"),
     },
     "swarm_cli.commands.service_running": {"change": _FORMER_ACTIONS},
     "swarm_cli.local.build_context": {"base_images": _FORMER_ACTIONS},

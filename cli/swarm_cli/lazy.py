@@ -18,30 +18,40 @@ class Entry:
     section: str = "Commands"
 
 
-class LazyGroup(click.Group):
-    """A group whose commands are listed in a table."""
+class PartlyLazyGroup(click.Group):
+    """A group that has, beside the commands added to it, those in `targets`: `module:attribute` by name."""
+
+    def __init__(self, *args: object, targets: Mapping[str, str], **kwargs: object) -> None:
+        super().__init__(*args, **kwargs)  # type: ignore[arg-type]  # passed through
+        self._targets = targets
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        """The names of the commands, in alphabetical order."""
+        return sorted({*super().list_commands(ctx), *self._targets})
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """The command, which is imported if it was not added."""
+        if cmd_name in self.commands or cmd_name not in self._targets:
+            return super().get_command(ctx, cmd_name)
+        module, _, attribute = self._targets[cmd_name].partition(":")
+        with deferred(*RARELY_USED):
+            import_module("swarm_api.client.client")  # most commands import it later, when nothing is deferred
+            command = getattr(import_module(module), attribute)
+        assert isinstance(command, click.Command)
+        return command
+
+
+class LazyGroup(PartlyLazyGroup):
+    """A group whose commands are all listed in a table, so that not even its help imports them."""
 
     def __init__(self, *args: object, entries: Mapping[str, Entry], **kwargs: object) -> None:
-        super().__init__(*args, **kwargs)  # type: ignore[arg-type]  # passed through
+        super().__init__(*args, targets={name: entry.target for name, entry in entries.items()}, **kwargs)
         self._entries = entries
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """The names of the commands, in the order of the table."""
         del ctx
         return list(self._entries)
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import the command."""
-        del ctx
-        entry = self._entries.get(cmd_name)
-        if entry is None:
-            return None
-        module, _, attribute = entry.target.partition(":")
-        with deferred(*RARELY_USED):
-            import_module("swarm_api.client.client")  # most commands import it later, when nothing is deferred
-            command = getattr(import_module(module), attribute)
-        assert isinstance(command, click.Command)
-        return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands from the table, without importing them."""

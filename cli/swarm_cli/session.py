@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import click
-from swarm_api.ids import short_id
 
 from swarm_cli.render.output import echo
 
@@ -71,6 +70,8 @@ class Session:
     @staticmethod
     def _print_staleness(client: "Client") -> None:
         """Say on stderr which state a stale read shows, so that it is not mistaken for the current one."""
+        from swarm_api.ids import short_id
+
         info = client.info(stale=True)
         leader = f"the leader it knows is {short_id(info.leader_id)}" if info.leader_id else "it knows no leader"
         echo(
@@ -81,15 +82,17 @@ class Session:
 
     def show(self, document: "Message | list[Any] | dict[str, Any]", table: "Callable[[], Table]") -> None:
         """Print the result of a read: the document as JSON or YAML, or a table or its rows as the options say."""
+        from swarm_cli.render.text import print_table
+
+        if self.format == "table" and not self.quiet:  # the usual case needs none of the imports below
+            print_table(table(), wide=self.wide)
+            return
         from swarm_cli.render.document import print_document
         from swarm_cli.render.rows import print_names, print_rows
         from swarm_cli.render.template import is_template
-        from swarm_cli.render.text import print_table
 
         if self.quiet:
             print_names(table())
-        elif self.format == "table":
-            print_table(table(), wide=self.wide)
         elif is_template(self.format) and (rows := table()).has_header:
             print_rows(rows, self.format)
         else:

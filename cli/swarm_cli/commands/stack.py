@@ -1,6 +1,5 @@
 """`swarm-cli stack`: the services, networks, secrets and configs of a compose file, as one thing."""
 
-from collections.abc import Container
 from typing import Any
 
 import click
@@ -10,18 +9,15 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_mounts import node_folder_warnings
 from swarm_api.compose.load import Project, sanitized
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.control_pb2 import ListStacksResponse
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service
-from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.actions.deploy import conclude
 from swarm_cli.actions.deploy import deploy as deploy_project
 from swarm_cli.actions.removal import follow_removal
 from swarm_cli.actions.show_logs import log_options, show_logs
+from swarm_cli.actions.show_stacks import show_stacks, stack_services, unknown_stack
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
-from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (
     each,
     format_option,
@@ -40,8 +36,6 @@ from swarm_cli.render.document import format_document
 from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.services import service_table
 from swarm_cli.render.stacks import history_table
-from swarm_cli.render.text import Column, Table
-from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _COMPOSE_FILE = ("--compose-file", "-c", "files")
@@ -198,23 +192,6 @@ def list_(filters: dict[str, list[str]]) -> None:
     show_stacks(filters)
 
 
-def show_stacks(filters: dict[str, list[str]], without: Container[str] = ()) -> None:
-    """Print the stacks that pass the filters, except those named in `without`."""
-    session = current()
-    listed = session.client.stacks.list(object_filter(filters))
-    stacks = [one for one in listed if one.stack.annotations.name not in without]
-
-    def table() -> Table:
-        rows = Table([Column("NAME"), Column("SERVICES", right=True), Column("UPDATED")])
-        for one in sorted(stacks, key=lambda summary: summary.stack.annotations.name):
-            meta = one.stack.meta
-            changed = meta.updated_at if meta.updated_at.seconds else meta.created_at
-            rows.add(one.stack.annotations.name, str(one.services), ago(changed), of=one)
-        return rows
-
-    session.show(ListStacksResponse(stacks=stacks), table)
-
-
 @stack.command("ps")
 @click.argument("name", type=STACK, metavar="STACK")
 @task_options
@@ -222,20 +199,6 @@ def ps(name: str, **options: Any) -> None:
     """List the tasks of a stack."""
     session, services = current(), stack_services(name)
     show_tasks(session, session.client.tasks.list(service_ids=[one.id for one in services]), **options)
-
-
-def stack_services(name: str) -> list[Service]:
-    """The services of a stack; CliError when there is no such stack."""
-    found = current().client.services.of_stack(name)
-    if not found:
-        raise _unknown_stack(name)
-    return found
-
-
-def _unknown_stack(name: str) -> CliError:
-    known = (one.stack.annotations.name for one in current().client.stacks.list())
-    hint = did_you_mean(name, known) or "; 'swarm-cli stack ls' lists the stacks."
-    return CliError(f"There is no stack {name!r}{hint}")
 
 
 @stack.command("logs")
@@ -256,7 +219,7 @@ def services(name: str, filters: dict[str, list[str]]) -> None:
     chosen.labels[STACK_LABEL] = name
     listed = session.client.services.list_with_progress(chosen)
     if not listed.services and not filters:
-        raise _unknown_stack(name)
+        raise unknown_stack(name)
     session.show(listed, lambda: service_table(listed.services, listed.progress))
 
 

@@ -3,12 +3,14 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
-from swarm_api.compose.load import Project, load
 
 from swarm_cli.flags.param_type import GRACE_SECONDS
+
+if TYPE_CHECKING:
+    from swarm_api.compose.load import Project
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -22,11 +24,13 @@ class ProjectChoice:
     profiles: Sequence[str] = ()
     env_files: Sequence[str] = ()
 
-    def load(self, services: Sequence[str] = (), *, is_for_convert: bool = False) -> Project:
+    def load(self, services: Sequence[str] = (), *, is_for_convert: bool = False) -> "Project":
         """The project, with these services also when their profile is not active; ComposeError when it is invalid.
 
         With `is_for_convert`, some of the problems are left for `convert` to report.
         """
+        from swarm_api.compose.load import load
+
         return load(
             self.files,
             name=self.name,
@@ -39,6 +43,17 @@ class ProjectChoice:
     def stack(self) -> str:
         """The name of the project's stack; the file is read only when it decides the name."""
         return self.name or self.load().name
+
+    def unchecked_stack(self) -> str:
+        """The same name, found faster, because the rest of the file is not checked.
+
+        Only for commands that change nothing: with a mistyped `name`, this is another stack than the user means.
+        """
+        if self.name:
+            return self.name
+        from swarm_api.compose._project_files import read_project_files
+
+        return read_project_files(self.files, self.env_files).project_name()
 
 
 def file_options(command: _Command) -> _Command:

@@ -46,11 +46,8 @@ from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client import resources
 from swarm_api.client.access import Access, find_access
 from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection, answers_of
-from swarm_api.client.containers import Containers
 from swarm_api.client.context_renewal import is_outdated, renew
 from swarm_api.client.errors import ClientError
-from swarm_api.client.node_changes import NodeChanges
-from swarm_api.client.removal import Removals
 from swarm_api.client.streams import TIMEOUT_S, read_audit, read_backup, read_events
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import (
@@ -73,7 +70,6 @@ from swarm_api.oidc_pb2 import GetOidcRequest, GetOidcResponse, SetOidcRequest
 from swarm_api.oidc_pb2_grpc import OidcStub
 from swarm_api.releases import Release
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec, ServiceSpec, TaskSpec
-from swarm_api.syntax.routes import parse_route
 from swarm_api.types_pb2 import Annotations, NodeRole
 
 __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "replicated"]
@@ -86,11 +82,14 @@ if TYPE_CHECKING:
     from swarm_api.client.backup_targets import BackupTargets
     from swarm_api.client.backups import Backups
     from swarm_api.client.certificates import Certificates
+    from swarm_api.client.containers import Containers
     from swarm_api.client.floating_addresses import FloatingAddresses
     from swarm_api.client.images import Images
     from swarm_api.client.log_merge import LogOptions
     from swarm_api.client.log_stream import LogStream
+    from swarm_api.client.node_changes import NodeChanges
     from swarm_api.client.registries import Registries
+    from swarm_api.client.removal import Removals
     from swarm_api.client.restores import Restores
     from swarm_api.client.routes import Routes
     from swarm_api.client.upgrade import Upgrade
@@ -116,6 +115,8 @@ def replicated(
     routes: Sequence[str] = (),
 ) -> ServiceSpec:
     """The spec of a replicated service; set further fields as needed. `routes` are written as for `--route`."""
+    from swarm_api.syntax.routes import parse_route
+
     spec = ServiceSpec(
         annotations=Annotations(name=name),
         task=TaskSpec(
@@ -153,16 +154,34 @@ class Client:
         self.rebalancing = resources.Rebalancing(self.connection)
         self.nodes = resources.Nodes(self.connection)
         self.tasks = resources.Tasks(self.connection)
-        self.containers = Containers(self.connection)
         self.networks = resources.Networks(self.connection)
         self.secrets = resources.Secrets(self.connection)
         self.configs = resources.Configs(self.connection)
         self.stacks = resources.Stacks(self.connection)
-        self.node_changes = NodeChanges(self.connection)
-        self.removals = Removals(self.connection)
         self.users = resources.Users(self.connection)
         self.groups = resources.Groups(self.connection)
         self.roles = resources.Roles(self.connection)
+
+    @cached_property
+    def containers(self) -> "Containers":
+        """Requests into the containers of tasks."""
+        from swarm_api.client.containers import Containers
+
+        return Containers(self.connection)
+
+    @cached_property
+    def node_changes(self) -> "NodeChanges":
+        """Changes of nodes that take tasks down."""
+        from swarm_api.client.node_changes import NodeChanges
+
+        return NodeChanges(self.connection)
+
+    @cached_property
+    def removals(self) -> "Removals":
+        """Requests that take projects down and delete volumes."""
+        from swarm_api.client.removal import Removals
+
+        return Removals(self.connection)
 
     @cached_property
     def alerts(self) -> "Alerts":

@@ -13,7 +13,6 @@ from google.protobuf.message import Message
 
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.compat.dependencies import settle_dependencies
 from swarm_api.client.errors import ConflictError, InvalidRequestError
 from swarm_api.client.pinning import call_pinning
 from swarm_api.ids import new_id
@@ -522,6 +521,8 @@ class Stacks(_Resource):
         if stamped.HasField("compose"):  # the manager may take 25 s to load the file
             return self._connection.call(lambda stub: stub.DeployStack, stamped, budget_s=45, attempt_s=30)
         if stamped.skip_absent_dependencies and not self._connection.has_version(Release(0, 3)):
+            from swarm_api.client.compat.dependencies import settle_dependencies
+
             settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
         response: api.DeployStackResponse = call_pinning(self._connection, "DeployStack", stamped)
         return response

@@ -1,6 +1,5 @@
 """Load compose files as a Project: read, interpolate, merge, validate, and apply profiles."""
 
-import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -9,16 +8,19 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError, NoFileError
+from swarm_api.compose import MAX_PROBLEMS, ComposeError
+from swarm_api.compose._project_files import find_files as find_files
+from swarm_api.compose._project_files import read_project_files
+from swarm_api.compose._project_files import sanitized as sanitized
 from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.include import Inclusion, add_included
-from swarm_api.compose.interpolate import Lookup, Template, VariableUse, interpolate
+from swarm_api.compose.interpolate import Lookup, VariableUse, interpolate
 from swarm_api.compose.jobs import apply_triggers, move_jobs_to_services
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.paths import absolute
 from swarm_api.compose.pre_start import STEP_OF, add_steps
-from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, untagged, without_tags
+from swarm_api.compose.reader import Document, OtherFiles, Position, untagged, without_tags
 from swarm_api.compose.route_entries import route_secrets
 from swarm_api.compose.section import Warnings
 from swarm_api.compose.validate import (
@@ -33,15 +35,7 @@ from swarm_api.compose.validate import (
     remove_wrong,
     sentences,
 )
-from swarm_api.compose.variables import EnvFiles, Warn, layered
-
-_OVERRIDES = (
-    "compose.override.yaml",
-    "compose.override.yml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-)
-_PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
+from swarm_api.compose.variables import EnvFiles, layered
 
 
 @dataclass
@@ -141,40 +135,6 @@ class Project:
         return {key: value for key, value in self.section(name).items() if key in sources}
 
 
-def _files_and_variables(
-    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], files: FileSource, warn: Warn
-) -> tuple[Sequence[str], Lookup]:
-    """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
-    named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
-    start = _folder_of(paths, files)
-    variables = layered(environ.get, start, named, files, warn)
-    paths = paths or find_files(Path(), variables, files)
-    if not named and _folder_of(paths, files) != start:
-        variables = layered(variables, _folder_of(paths, files), (), files, warn)
-    return paths, variables
-
-
-def _folder_of(paths: Sequence[str], files: FileSource) -> Path:
-    return (files.working_folder() / paths[0]).parent if paths else files.working_folder()
-
-
-def find_files(folder: Path, lookup: Lookup, files: FileSource = DISK) -> list[str]:
-    """The files that COMPOSE_FILE names, or the compose file of the folder or of one around it, with its override file.
-
-    NoFileError when there is none.
-    """
-    separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    if chosen := list(filter(None, (lookup("COMPOSE_FILE") or "").split(separator))):
-        return [path if path == "-" else str(folder / path) for path in chosen]
-    start = files.working_folder() / folder
-    for place in (folder, *start.parents):
-        for name in DEFAULT_FILES:
-            if files.is_file(place / name):
-                overrides = [str(place / other) for other in _OVERRIDES if files.is_file(place / other)]
-                return [str(place / name), *overrides[:1]]
-    raise NoFileError(f"There is no compose file in {start} ({', '.join(DEFAULT_FILES)}); name one with -f FILE.")
-
-
 def load(
     paths: Sequence[str],
     *,
@@ -196,23 +156,19 @@ def load(
     """
     paths = [paths] if paths and isinstance(paths, str) else paths
     reading = _Reading(OtherFiles(files))
-    shell = files.environ if environ is None else environ
-    paths, variables = _files_and_variables(paths, env_files, shell, files, reading.warn)
-    folder = _folder_of(paths, files)
+    written = read_project_files(paths, env_files, environ, files, reading.warn)
     unset, malformed = reading.unset, reading.malformed
-    read = [read_file(path, files) for path in paths]
-    documents = [document for text, label in read for document in parse(text, label)]
     try:
-        project_name = _project_name(name or variables("COMPOSE_PROJECT_NAME"), documents, variables, folder)
+        project_name = written.project_name(name)
     except ComposeError as error:
         malformed.extend(map(Problem, error.problems))
         project_name = "unnamed"  # so that the rest can be checked
 
     def lookup(variable: str) -> str | None:
-        return project_name if variable == "COMPOSE_PROJECT_NAME" else variables(variable)
+        return project_name if variable == "COMPOSE_PROJECT_NAME" else written.variables(variable)
 
     try:
-        merged = _merged(documents, folder, lookup, reading)
+        merged = _merged(written.documents, written.folder, lookup, reading)
         data = merged.data = without_tags(merged.data)
         defined, of_jobs = data.get("services") or {}, Warnings(merged)
         apply_triggers(defined, of_jobs)
@@ -221,10 +177,10 @@ def load(
         raise ComposeError(*sentences(malformed), *error.problems) from error
     reading.warnings += [*of_jobs.sentences, *declare_volumes(merged, data)]
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
-    source = "\n---\n".join(text for text, _ in read)
+    source = "\n---\n".join(written.texts)
     project = Project(
         project_name,
-        folder,
+        written.folder,
         data,
         merged,
         source,
@@ -344,30 +300,3 @@ def _apply_profiles(data: dict[str, Any], profiles: Sequence[str], enabled: Sequ
     }
     if "services" in data:
         data["services"] = kept
-
-
-def _project_name(given: str | None, documents: Sequence[Document], lookup: Lookup, folder: Path) -> str:
-    """The given name, which must be a proper one; else the last that a file gives, or the folder's."""
-    if given:
-        if not _PROJECT_NAME.fullmatch(given):
-            raise ComposeError(
-                f"{given!r} cannot name a project: use lower-case letters, digits, '-' and '_', and begin with a "
-                "letter or digit."
-            )
-        return given
-    named = [one for one in documents if isinstance(one.data, dict) and one.data.get("name")]
-    if not named:
-        return sanitized(folder.name)
-    try:
-        return sanitized(Template(str(named[-1].data["name"])).substitute(lookup, lambda _: None))
-    except (ValueError, ComposeError) as error:
-        reason = " ".join(str(error).split()).removesuffix(".")
-        raise ComposeError(f"{named[-1].where(('name',))}: name: {reason}.") from error
-
-
-def sanitized(name: str) -> str:
-    """The name of a folder, or the one in a file, as a project's name."""
-    cleaned = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("-_")
-    if not cleaned:
-        raise ComposeError(f"{name!r} cannot name a project; name it with -p NAME.")
-    return cleaned

@@ -1,0 +1,1 @@
+"""What short commands import and read before they ask a manager."""
