@@ -108,6 +108,8 @@ def test_a_sidecar_is_replaced_with_its_partner(modes: Swarm) -> None:
 
 
 def test_plain_containers_of_docker_20_find_services_by_themselves(modes: Swarm) -> None:
+    if not modes.hosts[0].engine.request("GET", "/version")["Version"].startswith("20."):
+        pytest.skip("newer engines need --dns, as in test_plain_containers_join_an_attachable_network")
     for host in modes.hosts:
         host.run(["docker", "run", "--rm", "--network", "modes", IMAGE, "ping", "-c1", "-W2", "web"])
 
