@@ -693,6 +693,188 @@ class SignaledTask(_message.Message):
 Global___SignaledTask: _TypeAlias = SignaledTask  # noqa: Y015
 
 @_typing.final
+class ReadLogLinesRequest(_message.Message):
+    """Name at least one service, stack or task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PositionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    TASKS_FIELD_NUMBER: _builtins.int
+    TAIL_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
+    FOLLOW_FIELD_NUMBER: _builtins.int
+    GREP_FIELD_NUMBER: _builtins.int
+    POSITIONS_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    """all services of the stack"""
+    tail: _builtins.int
+    """begin with at most so many of each task's last lines; unset: all; 0 needs `follow`"""
+    follow: _builtins.bool
+    """go on, also with later tasks, until the services are removed or have finished"""
+    grep: _builtins.str
+    """only lines whose text matches, in RE2's syntax; `tail` counts these"""
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names or ids"""
+
+    @_builtins.property
+    def tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names such as web.2, ids, or unique prefixes of ids"""
+
+    @_builtins.property
+    def since(self) -> _timestamp_pb2.Timestamp:
+        """lines of this time and later"""
+
+    @_builtins.property
+    def until(self) -> _timestamp_pb2.Timestamp:
+        """not with `follow`"""
+
+    @_builtins.property
+    def positions(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """to resume at any manager: the `positions` of all answers so far, later ones replacing earlier ones"""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+        stack: _builtins.str = ...,
+        tasks: _abc.Iterable[_builtins.str] | None = ...,
+        tail: _builtins.int | None = ...,
+        since: _timestamp_pb2.Timestamp | None = ...,
+        until: _timestamp_pb2.Timestamp | None = ...,
+        follow: _builtins.bool = ...,
+        grep: _builtins.str = ...,
+        positions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "since", b"since", "tail", b"tail", "until", b"until"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "follow", b"follow", "grep", b"grep", "positions", b"positions", "services", b"services", "since", b"since", "stack", b"stack", "tail", b"tail", "tasks", b"tasks", "until", b"until"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__tail: _TypeAlias = _typing.Literal["tail"]  # noqa: Y015
+    _WhichOneofArgType__tail: _TypeAlias = _typing.Literal["_tail", b"_tail"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tail) -> _WhichOneofReturnType__tail | None: ...
+
+Global___ReadLogLinesRequest: _TypeAlias = ReadLogLinesRequest  # noqa: Y015
+
+@_typing.final
+class ReadLogLinesResponse(_message.Message):
+    """An empty answer shows that a quiet stream is alive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Line(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        AT_FIELD_NUMBER: _builtins.int
+        SERVICE_FIELD_NUMBER: _builtins.int
+        SLOT_FIELD_NUMBER: _builtins.int
+        TASK_FIELD_NUMBER: _builtins.int
+        NODE_FIELD_NUMBER: _builtins.int
+        STREAM_FIELD_NUMBER: _builtins.int
+        TEXT_FIELD_NUMBER: _builtins.int
+        at: _builtins.str
+        """RFC 3339 with nanoseconds, by the node's clock"""
+        service: _builtins.str
+        """its name"""
+        slot: _builtins.int
+        """0: of a global service"""
+        task: _builtins.str
+        """its id"""
+        node: _builtins.str
+        """its name"""
+        stream: _builtins.str
+        """stdout or stderr"""
+        text: _builtins.str
+        """without the line's end. Invalid UTF-8 is replaced, and a line above 1 MiB comes in pieces"""
+        def __init__(
+            self,
+            *,
+            at: _builtins.str = ...,
+            service: _builtins.str = ...,
+            slot: _builtins.int = ...,
+            task: _builtins.str = ...,
+            node: _builtins.str = ...,
+            stream: _builtins.str = ...,
+            text: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "node", b"node", "service", b"service", "slot", b"slot", "stream", b"stream", "task", b"task", "text", b"text"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class PositionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    LINES_FIELD_NUMBER: _builtins.int
+    PROBLEMS_FIELD_NUMBER: _builtins.int
+    POSITIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReadLogLinesResponse.Line]: ...
+    @_builtins.property
+    def problems(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each log that cannot be read, or lacks lines"""
+
+    @_builtins.property
+    def positions(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """those that have changed; keys and values are opaque"""
+
+    def __init__(
+        self,
+        *,
+        lines: _abc.Iterable[Global___ReadLogLinesResponse.Line] | None = ...,
+        problems: _abc.Iterable[_builtins.str] | None = ...,
+        positions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "positions", b"positions", "problems", b"problems"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadLogLinesResponse: _TypeAlias = ReadLogLinesResponse  # noqa: Y015
+
+@_typing.final
 class ReadLogsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

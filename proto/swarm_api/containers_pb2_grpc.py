@@ -125,6 +125,11 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.SignalServicesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.SignaledTask.FromString,
                 _registered_method=True)
+        self.ReadLogLines = channel.unary_stream(
+                '/swarm.v1.Containers/ReadLogLines',
+                request_serializer=swarm__api_dot_containers__pb2.ReadLogLinesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.ReadLogLinesResponse.FromString,
+                _registered_method=True)
         self.ReadLogs = channel.stream_stream(
                 '/swarm.v1.Containers/ReadLogs',
                 request_serializer=swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
@@ -283,10 +288,18 @@ class ContainersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadLogLines(self, request, context):
+        """What the containers of services, a stack or tasks print, as lines of text in the order of their times. It includes the logs that nodes
+        keep of tasks that are gone. UNAVAILABLE: send the request again, with `positions`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReadLogs(self, request_iterator, context):
-        """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
-        with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
-        sends no more requests. A node gets one LogRead, and answers with chunks.
+        """The same logs as raw bytes, for clients that merge them themselves. The first request selects them, and the answers name their logs.
+        Each log is then read with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream
+        ends when the caller sends no more requests, after the reads that do not follow. A node gets one LogRead, and answers with chunks.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -413,6 +426,11 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.SignalServices,
                     request_deserializer=swarm__api_dot_containers__pb2.SignalServicesRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.SignaledTask.SerializeToString,
+            ),
+            'ReadLogLines': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadLogLines,
+                    request_deserializer=swarm__api_dot_containers__pb2.ReadLogLinesRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.ReadLogLinesResponse.SerializeToString,
             ),
             'ReadLogs': grpc.stream_stream_rpc_method_handler(
                     servicer.ReadLogs,
@@ -926,6 +944,33 @@ class Containers:
             '/swarm.v1.Containers/SignalServices',
             swarm__api_dot_containers__pb2.SignalServicesRequest.SerializeToString,
             swarm__api_dot_containers__pb2.SignaledTask.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadLogLines(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/ReadLogLines',
+            swarm__api_dot_containers__pb2.ReadLogLinesRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.ReadLogLinesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -77,10 +77,14 @@ class ContainersStub:
     """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
     SignalServices: _grpc.UnaryStreamMultiCallable[_containers_pb2.SignalServicesRequest, _containers_pb2.SignaledTask]
     """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
+    ReadLogLines: _grpc.UnaryStreamMultiCallable[_containers_pb2.ReadLogLinesRequest, _containers_pb2.ReadLogLinesResponse]
+    """What the containers of services, a stack or tasks print, as lines of text in the order of their times. It includes the logs that nodes
+    keep of tasks that are gone. UNAVAILABLE: send the request again, with `positions`.
+    """
     ReadLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
-    """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
-    with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
-    sends no more requests. A node gets one LogRead, and answers with chunks.
+    """The same logs as raw bytes, for clients that merge them themselves. The first request selects them, and the answers name their logs.
+    Each log is then read with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream
+    ends when the caller sends no more requests, after the reads that do not follow. A node gets one LogRead, and answers with chunks.
     """
     ReadNodeLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
     """The same for what the worker and the manager on nodes log."""
@@ -136,10 +140,14 @@ class ContainersAsyncStub(ContainersStub):
     """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
     SignalServices: _aio.UnaryStreamMultiCallable[_containers_pb2.SignalServicesRequest, _containers_pb2.SignaledTask]  # type: ignore[assignment]
     """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
+    ReadLogLines: _aio.UnaryStreamMultiCallable[_containers_pb2.ReadLogLinesRequest, _containers_pb2.ReadLogLinesResponse]  # type: ignore[assignment]
+    """What the containers of services, a stack or tasks print, as lines of text in the order of their times. It includes the logs that nodes
+    keep of tasks that are gone. UNAVAILABLE: send the request again, with `positions`.
+    """
     ReadLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
-    """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
-    with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
-    sends no more requests. A node gets one LogRead, and answers with chunks.
+    """The same logs as raw bytes, for clients that merge them themselves. The first request selects them, and the answers name their logs.
+    Each log is then read with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream
+    ends when the caller sends no more requests, after the reads that do not follow. A node gets one LogRead, and answers with chunks.
     """
     ReadNodeLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
     """The same for what the worker and the manager on nodes log."""
@@ -302,14 +310,24 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
 
     @_abc_1.abstractmethod
+    def ReadLogLines(
+        self,
+        request: _containers_pb2.ReadLogLinesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.ReadLogLinesResponse], _abc.AsyncIterator[_containers_pb2.ReadLogLinesResponse]]:
+        """What the containers of services, a stack or tasks print, as lines of text in the order of their times. It includes the logs that nodes
+        keep of tasks that are gone. UNAVAILABLE: send the request again, with `positions`.
+        """
+
+    @_abc_1.abstractmethod
     def ReadLogs(
         self,
         request_iterator: _MaybeAsyncIterator[_containers_pb2.ReadLogsRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_containers_pb2.ReadLogsResponse], _abc.AsyncIterator[_containers_pb2.ReadLogsResponse]]:
-        """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
-        with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
-        sends no more requests. A node gets one LogRead, and answers with chunks.
+        """The same logs as raw bytes, for clients that merge them themselves. The first request selects them, and the answers name their logs.
+        Each log is then read with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream
+        ends when the caller sends no more requests, after the reads that do not follow. A node gets one LogRead, and answers with chunks.
         """
 
     @_abc_1.abstractmethod

@@ -46,6 +46,7 @@ _FEATURES_OF_0_4 = {
     "OnDisconnect.ON_DISCONNECT_STOP": "Stopping tasks on a disconnect",
     "TaskSpec.disconnect_timeout": "Stopping tasks on a disconnect",
     "LogRead.grep": "Searching logs",
+    "ReadLogLinesRequest.grep": "Searching logs",
     "ServiceSpec.max_unavailable": "A disruption budget",
     "UpdateServiceRequest.ignore_budget": "A disruption budget",
     "MoveVolumesRequest.ignore_budget": "A disruption budget",

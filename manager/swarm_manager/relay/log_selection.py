@@ -58,6 +58,7 @@ class TaskLogs:
             search_service_or_task(view, name) or find(view, SERVICE, name) for name in wanted.services
         ]
         self.things += [find(view, TASK, text) for text in wanted.tasks]
+        self._named = list(self.things)
         if self._stack:
             self.things += members(view, self._stack)
             if not self.things:
@@ -86,10 +87,9 @@ class TaskLogs:
 
     def _now(self, view: View) -> list[Stored]:
         """The things as they are now; a stack may have got other services."""
-        if self._stack:
-            return members(view, self._stack)
-        kinds = ((kind_of(thing).number, thing.id) for thing in self.things)
-        return [found for kind, thing_id in kinds if (found := view.get(kind, thing_id)) is not None]
+        kinds = ((kind_of(thing).number, thing.id) for thing in self._named)
+        named = [found for kind, thing_id in kinds if (found := view.get(kind, thing_id)) is not None]
+        return named + members(view, self._stack) if self._stack else named
 
 
 class NodeLogs:

@@ -44,7 +44,9 @@ _CONCERNS = (TASK, SERVICE)
 class LogCall:
     """What the caller of the current task gets."""
 
-    def __init__(self, store: Store, nodes: NodeCalls, selection: Selection) -> None:
+    def __init__(self, store: Store, nodes: NodeCalls, selection: Selection, node_rpc: str = "") -> None:
+        """`node_rpc` is what the nodes are asked for, if it is not the RPC that runs."""
+        self._node_rpc = node_rpc or method()
         self._store = store
         self._selection = selection
         self._parts: FanOut[ReadLogsResponse | bytes] = FanOut(store, nodes)
@@ -104,7 +106,7 @@ class LogCall:
                 raise BadRequestError("it is not among those that were named")
             read.route_ids[:] = self._selection.route_ids
             had_ended = self._selection.has_ended(self._store.snapshot, read.log)
-            async with self._parts.call(source.node_id, method(), ReadLogsRequest(read=read)) as chunks:
+            async with self._parts.call(source.node_id, self._node_rpc, ReadLogsRequest(read=read)) as chunks:
                 async for chunk in chunks:
                     await window.acquire()
                     await self._parts.send(chunk)

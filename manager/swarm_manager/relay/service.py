@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
 from typing import TypeVar
 
@@ -26,6 +26,8 @@ from swarm_api.containers_pb2 import (
     PutArchiveRequest,
     ReadEngineStatsRequest,
     ReadHealthLogRequest,
+    ReadLogLinesRequest,
+    ReadLogLinesResponse,
     ReadLogsRequest,
     ReadLogsResponse,
     ResizeTerminalRequest,
@@ -55,6 +57,7 @@ from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.relay.entry import require_entry
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_history import PresentAndKeptLogs
+from swarm_manager.relay.log_lines import LogLinesCall
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall
 from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
@@ -245,6 +248,15 @@ class ContainerRpcs:
         async for answer in SignalCall(self._store, self._nodes, self._audit, request).answers():
             yield answer
 
+    async def ReadLogLines(self, request: ReadLogLinesRequest) -> AsyncIterator[ReadLogLinesResponse]:
+        """Yield what the containers of tasks print, as lines of text."""
+        call = LogLinesCall(request)
+        selection = await self._task_logs(call.selection)
+        logs = LogCall(self._store, self._nodes, selection, "ReadLogs")
+        async with self._reading(selection), aclosing(call.answers(logs.answers)) as answers:
+            async for answer in answers:
+                yield answer
+
     async def ReadLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """What the containers of tasks print."""
         wanted = (await _first(requests)).selection
@@ -300,13 +312,15 @@ class ContainerRpcs:
         self, selection: Selection, requests: AsyncIterator[ReadLogsRequest]
     ) -> AsyncIterator[ReadLogsResponse | bytes]:
         """The logs of a selection, for as long as the caller may read them."""
-        open_stream().checks.append(lambda: selection.check(self._store.snapshot))
-        async with (
-            self._audit.recorded_sparingly(*selection.things, verb="read logs of", burst=_READS_RECORDED),
-            aclosing(LogCall(self._store, self._nodes, selection).answers(requests)) as answers,
-        ):
+        logs = LogCall(self._store, self._nodes, selection)
+        async with self._reading(selection), aclosing(logs.answers(requests)) as answers:
             async for answer in answers:
                 yield answer
+
+    def _reading(self, selection: Selection) -> AbstractAsyncContextManager[None]:
+        """Record that the caller reads these logs, and end its stream when it may no longer do so."""
+        open_stream().checks.append(lambda: selection.check(self._store.snapshot))
+        return self._audit.recorded_sparingly(*selection.things, verb="read logs of", burst=_READS_RECORDED)
 
     async def _task(self, text: str, verb: str, kind: str) -> Task:
         """The task with this id or prefix of one; the caller must have a permission for its service.

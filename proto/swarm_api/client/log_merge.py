@@ -17,6 +17,7 @@ Theory of operation
 """
 
 from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
@@ -39,6 +40,7 @@ REORDER_WINDOW_S = 2.0  # how long a follower's lines wait for an earlier one of
 RETRY_S = 1.0
 GIVE_UP_S = 30.0  # when only logs that cannot be read are left
 _AHEAD_BYTES = 64 * 1024  # a log with so many bytes of lines that wait gets no more chunks
+_LINE_BYTES = 64  # what a line counts beside its text, so that empty ones cannot pile up
 _KEPT_AT_ONCE = 16
 _NO_MATCH = ("", "")  # the key of this problem, which no service has
 _NAMES_SHOWN = 5
@@ -89,11 +91,19 @@ class LogOptions:
         return LogHistory(since=self.since, until=self.until, tail=tail, nodes=nodes, slots=slots)
 
 
+class LogStart(NamedTuple):
+    """Where one log begins, in place of the options of the same names."""
+
+    since: Timestamp | None
+    tail: int | None
+
+
 @dataclass(eq=False, slots=True)
 class _Log:
     """One task's log."""
 
     source: LogSource
+    start: LogStart
     lines: list[LogLine] = field(default_factory=list)  # that wait for those of other logs
     size_bytes: int = 0  # of these
     owed: int = 0  # chunks that were taken, which the manager does not know yet
@@ -187,7 +197,7 @@ class _Log:
     def _add_line(self, stream: int, at: bytes, text: bytes) -> None:
         self.last_order = max(at, self.last_order)
         self.lines.append(LogLine(self.last_order, at, self.source, stream == _STDERR, text))
-        self.size_bytes += len(text)
+        self.size_bytes += len(text) + _LINE_BYTES
 
     def finish(self) -> None:
         """No more comes: a last line may have no end."""
@@ -200,15 +210,18 @@ class _Log:
         count = len(self.lines) if bound is None else bisect_right(self.lines, bound, key=itemgetter(0))
         found = self.lines[:count]
         del self.lines[:count]
-        self.size_bytes -= sum(len(line.text) for line in found)
+        self.size_bytes -= sum(len(line.text) + _LINE_BYTES for line in found)
         return found
 
 
 class LogMerge:
     """The logs of one reader. Times are seconds of any clock that does not go back."""
 
-    def __init__(self, options: LogOptions) -> None:
+    def __init__(self, options: LogOptions, start_of: Callable[[LogSource], LogStart | None] | None = None) -> None:
+        """`start_of` is asked for each log when it is named; None leaves the log out."""
         self._options = options
+        self._start_of = start_of or (lambda _: LogStart(options.since, options.tail))
+        self._starts: dict[str, LogStart] = {}  # of the logs that are not opened yet
         self._logs: dict[str, _Log] = {}
         self._unopened: list[LogSource] = []  # kept logs; the last begins first
         self._opened: set[str] = set()  # also kept logs that were read, and have left `_logs`
@@ -236,6 +249,17 @@ class LogMerge:
     def missing(self) -> list[LogSource]:
         """The tasks whose logs could not be read, or not to the end."""
         return [log.source for log in self._logs.values() if log.problem]
+
+    def unreleased_since(self, log_id: str) -> bytes | None:
+        """Return the time from which a log has all lines that were not released.
+
+        It is empty if nothing was read, and None for a kept log that is finished and forgotten.
+        """
+        log = self._logs.get(log_id)
+        if log is None:
+            return None
+        unfinished = (log.latest[stream][0] for stream in log.parts)
+        return min([log.at, *unfinished, *(line.at for line in log.lines)])
 
     def requests(self) -> list[ReadLogsRequest]:
         """What to send to the manager now."""
@@ -312,7 +336,12 @@ class LogMerge:
                     self._fail(log, "" if log.is_followed else "The task was removed, and its log with it.")
         self._add([source for source in new.values() if source.id not in self._opened], now)
 
-    def _add(self, sources: list[LogSource], now: float) -> None:
+    def _add(self, named: list[LogSource], now: float) -> None:
+        sources = []
+        for source in named:
+            if (start := self._start_of(source)) is not None:
+                self._starts[source.id] = start
+                sources.append(source)
         for source in sources:
             if not source.begins:
                 self._open(source, now)
@@ -329,7 +358,8 @@ class LogMerge:
             self._open(self._unopened.pop(), now)
 
     def _open(self, source: LogSource, now: float) -> None:
-        log = _Log(source, drops=self._options.tail == 0, has_details=self._options.details)
+        start = self._starts.pop(source.id)
+        log = _Log(source, start, drops=start.tail == 0, has_details=self._options.details)
         log.is_verbatim = self._options.verbatim
         self._logs[source.id] = log
         self._opened.add(source.id)
@@ -341,7 +371,7 @@ class LogMerge:
         log.retry_at, log.waited_for_since, log.rest, log.problem = None, now, b"", ""
         read = LogRead(
             log=log.source.id,
-            since=log.position() if log.at else options.since,
+            since=log.position() if log.at else log.start.since,
             until=options.until,
             follow=log.is_followed and not log.has_ended,
             without_stdout=not options.stdout,
@@ -349,8 +379,8 @@ class LogMerge:
             details=options.details,
             grep=options.grep,
         )
-        if options.tail is not None and not log.at and not log.is_followed:
-            read.tail = max(options.tail, 1)  # of a log that is only followed, the last line says where to begin
+        if log.start.tail is not None and not log.at and not log.is_followed:
+            read.tail = max(log.start.tail, 1)  # of a log that is only followed, the last line says where to begin
             log.has_all = False
         self._requests.append(ReadLogsRequest(read=read))
 

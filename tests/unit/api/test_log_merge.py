@@ -281,3 +281,9 @@ def test_thousands_of_kept_logs_are_opened_a_few_at_a_time_and_survive_a_break(f
             reader.merge.resume()
             reader._take(named)
     assert list(map(int, lines)) == sorted(at for pair in times.values() for at in pair)
+
+
+def test_a_log_of_empty_lines_that_is_ahead_gets_no_more_chunks() -> None:
+    reader = Reader(LogOptions(), "1", "2")
+    reader.chunk("1", *(Frame(at_ns, b"\n") for at_ns in range(2000)))
+    assert reader.taken == []
