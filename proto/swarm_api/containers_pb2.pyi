@@ -310,7 +310,7 @@ class ExecRequest(_message.Message):
     INPUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def start(self) -> Global___ExecStart:
-        """in the first message, which has nothing else"""
+        """in the first message"""
 
     @_builtins.property
     def input(self) -> Global___ProcessInput: ...
@@ -402,7 +402,7 @@ class AttachRequest(_message.Message):
     INPUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def start(self) -> Global___AttachStart:
-        """in the first message, which has nothing else"""
+        """in the first message"""
 
     @_builtins.property
     def input(self) -> Global___ProcessInput: ...
@@ -476,7 +476,7 @@ class RunRequest(_message.Message):
     INPUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def start(self) -> Global___RunStart:
-        """in the first message, which has nothing else"""
+        """in the first message"""
 
     @_builtins.property
     def input(self) -> Global___ProcessInput: ...
@@ -1488,7 +1488,7 @@ class PutArchiveRequest(_message.Message):
     data: _builtins.bytes
     @_builtins.property
     def start(self) -> Global___PutArchiveStart:
-        """in the first message, which has nothing else"""
+        """in the first message"""
 
     def __init__(
         self,
@@ -1807,7 +1807,7 @@ class ForwardRequest(_message.Message):
     data: _builtins.bytes
     @_builtins.property
     def start(self) -> Global___ForwardStart:
-        """in the first message, which has nothing else"""
+        """in the first message"""
 
     def __init__(
         self,

@@ -4,7 +4,6 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
-from typing import TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.containers_pb2 import (
@@ -53,13 +52,14 @@ from swarm_manager.control.volume_checks import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
-from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.relay.entry import require_entry
+from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_history import PresentAndKeptLogs
 from swarm_manager.relay.log_lines import LogLinesCall
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
-from swarm_manager.relay.logs import LogCall
+from swarm_manager.relay.logs import LogCall, selection_and_reads
 from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
 from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.relay.signals import SignalCall
@@ -71,8 +71,6 @@ from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
-
-M = TypeVar("M", bound=Message)
 
 #: Makes another call for the caller of the RPC that runs: its method and request; the serialized answer.
 Ask = Callable[[str, Message], Awaitable[bytes]]
@@ -122,7 +120,8 @@ class ContainerRpcs:
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncIterator[bytes]:
         """What a command in a task's container writes, and how it ends."""
-        start = (first := await _first(requests)).start
+        first, requests = await split_first(requests, "input")
+        start = first.start
         if start.dry_run:
             task = await self._task(start.task_id, "exec", "task")
             require_entry(self._store.snapshot, task, privileged=start.privileged)
@@ -133,13 +132,14 @@ class ContainerRpcs:
 
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncIterator[bytes]:
         """What the first process of a task's container writes from now on, and how it ends."""
-        first = await _first(requests)
+        first, requests = await split_first(requests, "input")
         async for output in self._relay(first.start.task_id, first, requests):
             yield output
 
     async def Run(self, requests: AsyncIterator[RunRequest]) -> AsyncIterator[bytes]:
         """What a command in a task of its own writes, and how it ends; then the task is removed."""
-        start = (await _first(requests)).start
+        first, requests = await split_first(requests, "input")
+        start = first.start
         service = find_service(await self._store.catch_up(), start.services)
         admitted = admitted_spec(service)
         spec = one_off_spec(admitted, start)
@@ -179,7 +179,7 @@ class ContainerRpcs:
 
     async def PutArchive(self, requests: AsyncIterator[PutArchiveRequest]) -> bytes:
         """Extract a tar archive in a folder of a task's container."""
-        first = await _first(requests)
+        first, requests = await split_first(requests, "data")
         (answer,) = [answer async for answer in self._relay(first.start.task_id, first, requests)]
         return answer
 
@@ -217,7 +217,8 @@ class ContainerRpcs:
 
     async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncIterator[bytes]:
         """What a port of a task sends.  The audit log has one record for many connections within a while."""
-        start = (first := await _first(requests)).start
+        first, requests = await split_first(requests, "data")
+        start = first.start
         async for data in self._relay(start.task_id, first, requests, program=f"port {start.port}", repeats=True):
             yield data
 
@@ -259,19 +260,19 @@ class ContainerRpcs:
 
     async def ReadLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """What the containers of tasks print."""
-        wanted = (await _first(requests)).selection
+        wanted, requests = await selection_and_reads(requests)
         async for answer in self._logs(await self._task_logs(wanted), requests):
             yield answer
 
     async def ReadNodeLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """What Raftswarm's own programs log."""
-        wanted = (await _first(requests)).selection
+        wanted, requests = await selection_and_reads(requests)
         async for answer in self._logs(NodeLogs(await self._store.catch_up(), wanted), requests):
             yield answer
 
     async def ReadRouteLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """The requests that routes have answered."""
-        wanted = (await _first(requests)).selection
+        wanted, requests = await selection_and_reads(requests)
         async for answer in self._logs(RouteLogs(await self._store.catch_up(), wanted), requests):
             yield answer
 
@@ -381,10 +382,3 @@ class ContainerRpcs:
             return  # the leader was faster
         with contextlib.suppress(StatusError):
             await self._ask(REMOVE_SERVICE, RemoveRequest(id=job.id, request_id=new_id()))
-
-
-async def _first(requests: AsyncIterator[M]) -> M:
-    """The first request of a stream."""
-    async for request in requests:
-        return request
-    raise BadRequestError("the call has no request")

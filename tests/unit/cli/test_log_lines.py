@@ -1,4 +1,4 @@
-"""ReadLogLines as a plain gRPC client sees it, through a manager to nodes that have nothing but logs."""
+"""Logs as a plain gRPC client sees them, through a manager to nodes that have nothing but logs."""
 
 import random
 from collections.abc import Callable, Iterator
@@ -6,7 +6,7 @@ from itertools import islice
 
 import grpc
 import pytest
-from swarm_api.containers_pb2 import ReadLogLinesRequest, ReadLogLinesResponse
+from swarm_api.containers_pb2 import ReadLogLinesRequest, ReadLogLinesResponse, ReadLogsRequest
 from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.defaults import MAX_LOG_LINE_BYTES
 from swarm_api.kinds import NODE, TASK
@@ -209,3 +209,26 @@ def test_a_request_that_no_line_could_answer_is_refused(stub):
         with pytest.raises(grpc.RpcError, match=words) as raised:
             Reader(stub, **{"services": ["web"]} | fields).read()
         assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+
+
+def test_a_dialogue_of_one_request_is_sent_to_the_call_that_gives_lines(stub, write):
+    write(1, 1)
+    with pytest.raises(grpc.RpcError, match="call ReadLogLines") as raised:
+        list(stub.ReadLogs(iter([ReadLogsRequest(selection={"services": ["web"]}, read={"tail": 10})])))
+    assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    named, warned = stub.ReadLogs(iter([ReadLogsRequest(selection={"services": ["web"]})]))
+    assert len(named.sources.sources) == 1
+    assert "call ReadLogLines" in warned.sources.gap
+
+
+def test_a_dialogue_whose_requests_end_finishes_its_reads_or_says_that_it_does_not(stub, write):
+    times = range(1, 20)  # each is a chunk, so far more than may be sent without a receipt
+    whole, other, followed = write(1, *times), "unnamed", write(2)
+    reads = [{"log": whole}, {"log": other}, {"log": followed, "follow": True}]
+    requests = [ReadLogsRequest(selection={"services": ["web"]}), *(ReadLogsRequest(read=read) for read in reads)]
+    answers = list(stub.ReadLogs(iter(requests), timeout=120))
+    assert b"".join(answer.chunk.frames for answer in answers) == encoded(map(numbered, times))
+    problems = {answer.end.log: answer.end.problem for answer in answers if answer.HasField("end")}
+    assert problems[whole] == ""
+    assert "not among those that were named" in problems[other]
+    assert "keep them open" in problems[followed]

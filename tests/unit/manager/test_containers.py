@@ -395,6 +395,28 @@ async def test_the_audit_log_has_each_use_of_a_container_and_its_end(rpc: str, f
     assert uses == [(rpc, verb, "shop_web.1")] * 2
 
 
+@pytest.mark.parametrize(
+    ("rpc", "payload"),
+    [
+        ("Exec", ExecRequest(input={"stdin": b"typed"})),
+        ("Attach", AttachRequest(input={"stdin": b"typed"})),
+        ("PutArchive", PutArchiveRequest(data=b"an archive")),
+        ("Forward", ForwardRequest(data=b"GET /")),
+    ],
+)
+async def test_data_in_the_first_request_reach_the_node_where_it_looks_for_them(rpc: str, payload: Message) -> None:
+    async def record(_: list[bytes]) -> None:
+        return
+
+    asked, path = Asked(), f"/swarm.v1.Containers/{rpc}"
+    rpcs = ContainerRpcs(furnished(cluster(), node("w1"), task("shop_web")), asked, record, None)  # type: ignore[arg-type]
+    whole = type(payload)(start={"task_id": "shop"})
+    start = whole.SerializeToString()
+    whole.MergeFrom(payload)
+    [one async for one in door_to({path: getattr(rpcs, rpc)}).stream(LOCAL_ADMIN, path, serialized(whole))]
+    assert asked.requests == [start, payload.SerializeToString()]
+
+
 async def test_a_viewer_cannot_push_out_records_and_cannot_hide_a_look_in_a_flood() -> None:
     recorded: list[dict[str, Any]] = []
 
