@@ -1,9 +1,9 @@
 """Rebalancing services, with its progress."""
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from swarm_api.client._polling import poll
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import GetServiceResponse, RebalanceResponse
 from swarm_api.ids import short_id
@@ -19,8 +19,6 @@ from swarm_cli.session import Session
 
 if TYPE_CHECKING:
     from swarm_api.client.client import Client
-
-_POLL_INTERVAL_S = 0.2
 
 
 def rebalance(
@@ -106,14 +104,13 @@ def _why_left(client: "Client", task: Task, node: Node) -> str:
 
 
 @goes_on_when_interrupted()
-def _wait_until_none(poll: Callable[[], list[str]], wait: Wait, describe: Callable[[list[str]], str]) -> None:
-    deadline = time.monotonic() + wait.timeout_s if wait.timeout_s else None
+def _wait_until_none(ask: Callable[[], list[str]], wait: Wait, describe: Callable[[list[str]], str]) -> None:
     printed = ""
-    while left := poll():
+    for left in poll(ask, wait.timeout_s or None):
+        if not left:
+            return
         line = describe(left)
         if line != printed and not wait.quiet:
             echo(line, err=True)
         printed = line
-        if deadline is not None and time.monotonic() > deadline:
-            raise NotConvergedError(f"Not complete after {wait.timeout_s:g} s; it continues in the background; {line}.")
-        time.sleep(_POLL_INTERVAL_S)
+    raise NotConvergedError(f"Not complete after {wait.timeout_s:g} s; it continues in the background; {line}.")

@@ -1,15 +1,14 @@
 """The URLs that end a deploy."""
 
 import contextlib
-import time
 
+from swarm_api.client._polling import poll
 from swarm_api.client.errors import ClientError
 from swarm_api.routes_pb2 import ListRoutesResponse
 
 from swarm_cli.session import Session
 
 _PROBE_WAIT_S = 5.0
-_POLL_S = 0.2
 
 
 def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> None:
@@ -25,9 +24,7 @@ def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> N
 
 
 def _probed_routes(session: Session, stack: str, wait_s: float) -> ListRoutesResponse:
-    deadline = time.monotonic() + wait_s
-    while True:
-        answer = session.client.routes.list([stack])
-        if time.monotonic() >= deadline or not any(route.awaits_probe for route in answer.routes):
-            return answer
-        time.sleep(_POLL_S)
+    for answer in poll(lambda: session.client.routes.list([stack]), wait_s):
+        if not any(route.awaits_probe for route in answer.routes):
+            break
+    return answer

@@ -1,10 +1,9 @@
 """`swarm-cli backup-target`: the places that backups go to."""
 
-import time
-
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.backup_target_state_pb2 import BackupTarget, BackupTargetSpec
+from swarm_api.backup_target_state_pb2 import BackupTarget, BackupTargetSpec, RepositoryCheck
+from swarm_api.client._polling import poll
 from swarm_api.kinds import name_of
 from swarm_api.syntax.quantities import parse_age
 from swarm_api.text.durations import duration
@@ -22,7 +21,6 @@ from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
-_POLL_INTERVAL_S = 0.3
 _MAX_UINT32 = 2**32 - 1
 
 
@@ -138,14 +136,11 @@ def sync(names: tuple[str, ...]) -> None:
 
 def _wait_for_state(target: BackupTarget) -> str:
     client = current().client
-    while True:
-        with client.connection.waiting():
-            state = client.backup_targets.list([target.id])[0].state
-        if state.index >= target.state.wanted_index:
-            return state.snapshot_id
-        if state.error:
-            raise CliError(state.error)
-        time.sleep(_POLL_INTERVAL_S)
+    states = poll(lambda: client.backup_targets.list([target.id])[0].state, patient=client.connection)
+    state = next(state for state in states if state.index >= target.state.wanted_index or state.error)
+    if state.index < target.state.wanted_index:
+        raise CliError(state.error)
+    return state.snapshot_id
 
 
 @backup_target.command()
@@ -178,17 +173,18 @@ def check(names: tuple[str, ...], repair: bool, detach: bool, yes: bool) -> None
 def _wait_for_checks(target: BackupTarget) -> list[str]:
     """Return the errors of the check that the target waits for."""
     client, wanted = current().client, target.wanted_check
-    while True:
-        with client.connection.waiting():
-            checks = [("The cluster's state", client.backup_targets.list([target.id])[0].check)]
-            statuses = client.backups.list().backups
-        for series in (status.series for status in statuses):
+
+    def ask() -> list[tuple[str, RepositoryCheck]]:
+        checks = [("The cluster's state", client.backup_targets.list([target.id])[0].check)]
+        for series in (status.series for status in client.backups.list().backups):
             is_there = any(record.target_id == target.id for record in (*series.records, *series.lost))
             if is_there and series.since_s <= wanted.asked_s:
                 checks.append((name_of(series), series.check))
-        if all(result.index >= wanted.index for _, result in checks):
-            return [f"{name}: {result.error}" for name, result in checks if result.error]
-        time.sleep(_POLL_INTERVAL_S)
+        return checks
+
+    answers = poll(ask, patient=client.connection)
+    ended = next(checks for checks in answers if all(result.index >= wanted.index for _, result in checks))
+    return [f"{name}: {result.error}" for name, result in ended if result.error]
 
 
 def _named_or_all(names: tuple[str, ...]) -> tuple[str, ...]:

@@ -1,10 +1,10 @@
 """`swarm-cli ca`: the cluster's certificate authority."""
 
-import time
 from collections.abc import Sequence
 
 import click
 from swarm_api.ca_pb2 import GetCaRotationResponse
+from swarm_api.client._polling import poll
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.text.enums import label
 
@@ -14,7 +14,6 @@ from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import Session, current
 
-_INTERVAL_S = 0.3
 _SHOWN = 5
 _STEPS = {
     GetCaRotationResponse.STEP_TRUST: "1/3 nodes learn to trust the new CA",
@@ -76,11 +75,8 @@ def status() -> None:
 @goes_on_when_interrupted()
 def _follow(session: Session, wait: Wait) -> GetCaRotationResponse:
     """Show the steps until the old CA is gone; NotConvergedError after the timeout."""
-    deadline = time.monotonic() + (wait.timeout_s or float("inf"))
-    last = ""
-    while True:
-        with session.client.connection.waiting():
-            found = session.client.ca_rotation()
+    client, last = session.client, ""
+    for found in poll(client.ca_rotation, wait.timeout_s or None, patient=client.connection):
         is_over = found.step == GetCaRotationResponse.STEP_NONE
         if is_over and not found.waiting:
             return found
@@ -88,9 +84,7 @@ def _follow(session: Session, wait: Wait) -> GetCaRotationResponse:
         if line != last and not wait.quiet:
             echo(line, err=True)
         last = line
-        if time.monotonic() > deadline:
-            raise NotConvergedError(f"The CA is not replaced yet ({line}); it continues: see 'swarm-cli ca status'.")
-        time.sleep(_INTERVAL_S)
+    raise NotConvergedError(f"The CA is not replaced yet ({line}); it continues: see 'swarm-cli ca status'.")
 
 
 def _line(found: GetCaRotationResponse) -> str:

@@ -11,13 +11,13 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from swarm_api import defaults
+from swarm_api.client._polling import poll
 from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.files.atomic_file import open_log
 from swarm_api.files.machine_files import runs_in_image
@@ -185,16 +185,15 @@ class Daemon:
             raise DaemonError(f"The daemon cannot be started: {error.filename}: {error.strerror}.") from error
 
     def _await(self, has_ended: Callable[[], bool], last_line: Callable[[], str]) -> None:
-        deadline = time.monotonic() + _START_S
-        while not self.answers():
+        for answers in poll(self.answers, _START_S, interval_s=_POLL_INTERVAL_S):
+            if answers:
+                return
             if has_ended():
                 raise DaemonError(f"The daemon (swarm-worker) does not start: {last_line() or 'its log is empty'}")
-            if time.monotonic() > deadline:
-                raise DaemonError(
-                    f"The daemon (swarm-worker) does not answer within {_START_S:.0f} s; the last line of its log: "
-                    f"{last_line()}"
-                )
-            time.sleep(_POLL_INTERVAL_S)
+        raise DaemonError(
+            f"The daemon (swarm-worker) does not answer within {_START_S:.0f} s; the last line of its log: "
+            f"{last_line()}"
+        )
 
     def _log_line(self) -> str:
         try:
@@ -267,14 +266,10 @@ def _end_process(pid: int) -> None:
     """SIGTERM, and wait until it is gone; DaemonError when it stays."""
     try:
         os.kill(pid, signal.SIGTERM)
-        deadline = time.monotonic() + _STOP_S
-        while time.monotonic() < deadline:
-            if _is_gone(pid):
-                return
-            time.sleep(_POLL_INTERVAL_S)
     except ProcessLookupError:
         return
-    raise DaemonError(f"The daemon (process {pid}) does not stop; its log says why.")
+    if not any(poll(lambda: _is_gone(pid), _STOP_S, interval_s=_POLL_INTERVAL_S)):
+        raise DaemonError(f"The daemon (process {pid}) does not stop; its log says why.")
 
 
 def _is_gone(pid: int) -> bool:

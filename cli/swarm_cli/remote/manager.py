@@ -10,11 +10,11 @@ import shlex
 import socket
 import subprocess
 import threading
-import time
 from collections.abc import Callable
 from io import BufferedReader
 from typing import TypeVar, cast
 
+from swarm_api.client._polling import poll
 from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError, NoManagerError
@@ -70,18 +70,18 @@ class RemoteManager:
 
     def wait(self, missing: Callable[[Client], str], timeout_s: float, say: Callable[[str], None]) -> None:
         """Ask and `say` what is `missing` until nothing is; NotReadyError after `timeout_s` (0: no limit)."""
-        deadline = time.monotonic() + timeout_s
-        while True:
+
+        def why_not() -> str:
             try:
-                reason = self.ask(missing)
+                return self.ask(missing)
             except NotReadyError as error:
-                reason = str(error)
+                return str(error)
+
+        for reason in poll(why_not, timeout_s or None, interval_s=_POLL_INTERVAL_S):
             if not reason:
                 return
-            if timeout_s and time.monotonic() > deadline:
-                raise NotReadyError(f"Still waiting after {timeout_s:g} s: {reason.rstrip('.')}.")
             say(reason)
-            time.sleep(_POLL_INTERVAL_S)
+        raise NotReadyError(f"Still waiting after {timeout_s:g} s: {reason.rstrip('.')}.")
 
     def shown(self, *arguments: str) -> str:
         """The command line with which a person would run swarm-cli on this manager."""

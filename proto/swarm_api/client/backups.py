@@ -1,6 +1,5 @@
 """The backups of volumes and data folders on targets, as `client.backups`."""
 
-import time
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
@@ -14,14 +13,13 @@ from swarm_api.backups_pb2 import (
     RunBackupsResponse,
 )
 from swarm_api.backups_pb2_grpc import BackupsStub
+from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection, answers_of
 from swarm_api.client.compat._verdicts import add_verdict
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.ids import new_id
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest, ReadBackupResponse
 from swarm_api.volumes_pb2_grpc import VolumesStub
-
-_POLL_INTERVAL_S = 0.2
 
 
 class BackupFiles:
@@ -82,10 +80,9 @@ class Backups:
     def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
         """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""
         left = dict(run_ids)
+        answers = poll(self.list, patient=self._connection, pause_first=True)
         while left:
-            time.sleep(_POLL_INTERVAL_S)
-            with self._connection.waiting():
-                statuses = self.list().backups
+            statuses = next(answers).backups
             listed = {status.series.id: status.series for status in statuses}
             awaiting_state = {status.series.id for status in statuses if status.awaits_state}
             for series_id, run_id in tuple(left.items()):

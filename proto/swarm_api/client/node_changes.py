@@ -1,9 +1,9 @@
 """Asks what a change to nodes would cost, and waits for a drain."""
 
-import time
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 
+from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.compat.drain import drain_verdict
 from swarm_api.client.errors import NotConvergedError
@@ -52,10 +52,12 @@ class NodeChanges:
         self, name: str, timeout_s: float | None = None, on_progress: Callable[[str], object] | None = None
     ) -> None:
         """Wait until a node's tasks have gone to others; raise NotConvergedError if some cannot, or time is up."""
-        began, seen, wait_s = time.monotonic(), "", min(timeout_s or _MAX_WAIT_S, _MAX_WAIT_S)
-        while True:
-            with self._connection.waiting():
-                answer = self.drain_verdict(name, seen, wait_s)
+        seen, wait_s = "", min(timeout_s or _MAX_WAIT_S, _MAX_WAIT_S)
+
+        def ask() -> WaitDrainedResponse:
+            return self.drain_verdict(name, seen, wait_s)  # the manager holds the call, so no pause is needed
+
+        for answer in poll(ask, timeout_s or None, interval_s=0, patient=self._connection):
             if answer.verdict == answer.VERDICT_DRAINED:
                 return
             if answer.verdict == answer.VERDICT_BLOCKED:
@@ -63,8 +65,7 @@ class NodeChanges:
             if on_progress and answer.reason != seen:
                 on_progress(answer.reason)
             seen = answer.reason
-            if timeout_s and time.monotonic() - began > timeout_s:
-                raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
+        raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
 
     def _preview(self, request: PreviewNodeChangesRequest) -> PreviewNodeChangesResponse:
         if not self._connection.has_version(Release(0, 3)):

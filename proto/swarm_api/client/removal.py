@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
+from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.compat import removal as compat
 from swarm_api.client.errors import NotConvergedError, NotFoundError, PreconditionError
@@ -16,6 +17,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release
 
 _POLL_INTERVAL_S = 0.1
@@ -74,8 +76,13 @@ class Removals:
             compat.delete_volume(self._connection, volume_id)
             return
         request, advanced_at = GetRequest(id=volume_id), time.monotonic()
-        with suppress(NotFoundError), self._connection.waiting():
-            while (volume := self._connection.call(lambda stub: stub.GetVolume, request).volume).HasField("removal"):
+
+        def ask() -> Volume:
+            return self._connection.call(lambda stub: stub.GetVolume, request).volume
+
+        volumes = poll(ask, interval_s=_POLL_INTERVAL_S, patient=self._connection)
+        with suppress(NotFoundError):
+            while (volume := next(volumes)).HasField("removal"):
                 if not volume.removal.message:
                     advanced_at = time.monotonic()
                 elif timeout_s and time.monotonic() - advanced_at > timeout_s:
@@ -83,6 +90,5 @@ class Removals:
                         f"Volume {name_of(volume)} is not deleted yet, and the cluster keeps trying. "
                         f"{volume.removal.message}"
                     )
-                time.sleep(_POLL_INTERVAL_S)
             if volume.removal_error or not one_copy:
                 raise PreconditionError(f"Volume {name_of(volume)} is kept. {volume.removal_error}".strip())

@@ -13,6 +13,7 @@ from swarm_api.backup_restores_pb2 import (
 )
 from swarm_api.backup_restores_pb2_grpc import BackupRestoresStub
 from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.client._polling import poll
 from swarm_api.client.backups import Backups
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
@@ -43,8 +44,9 @@ class Restores:
         """Yield each restore when it has ended, with its outcome. `on_wait` receives each slow step once."""
         first_seen: dict[str, float] = {}
         left = {planned.series_id: planned for planned in started}
+        answers = self._poll_series()
         while left:
-            listed = self._poll()
+            listed = next(answers)
             for series_id, planned in tuple(left.items()):
                 restore = listed.get(series_id, BackupSeries()).restore
                 if restore.id != planned.restore_id:
@@ -61,8 +63,9 @@ class Restores:
         """Test the latest backups of these volumes, or of all. `test.error` is empty in the series that passed."""
         request = TestBackupsRequest(volumes=volumes, request_id=new_id())
         ids = self._connection.call_on(lambda channel: BackupRestoresStub(channel).TestBackups, request).test_ids
+        answers = self._poll_series()
         while True:
-            tested = [series for series in self._poll().values() if series.id in ids]
+            tested = [series for series in next(answers).values() if series.id in ids]
             if all(series.test.id != ids[series.id] for series in tested):
                 return tested
 
@@ -73,8 +76,7 @@ class Restores:
             lambda channel: BackupRestoresStub(channel).RestoreBackups, sent, _PLAN_S, attempt_s=_PLAN_S
         )
 
-    def _poll(self) -> dict[str, BackupSeries]:
-        time.sleep(_POLL_INTERVAL_S)
-        with self._connection.waiting():
-            listed = Backups(self._connection).list()
-        return {status.series.id: status.series for status in listed.backups}
+    def _poll_series(self) -> Iterator[dict[str, BackupSeries]]:
+        ask = Backups(self._connection).list
+        answers = poll(ask, interval_s=_POLL_INTERVAL_S, patient=self._connection, pause_first=True)
+        return ({status.series.id: status.series for status in listed.backups} for listed in answers)

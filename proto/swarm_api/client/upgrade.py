@@ -10,11 +10,11 @@ All but `finalize` also works with managers of the previous release.
 """
 
 import contextlib
-import time
 from collections.abc import Callable, Iterator
 
 from google.protobuf.duration_pb2 import Duration
 
+from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import DeniedError, NoManagerError, NotConvergedError, PreconditionError
 from swarm_api.client.readiness import is_unreachable_manager, what_is_missing
@@ -28,7 +28,6 @@ from swarm_api.states import has_left
 
 _UNANNOUNCED_RESTART = Duration(seconds=60)
 _DOWN_AFTER_LABEL = "swarm.upgrade.node-down-after"
-_POLL_INTERVAL_S = 0.25
 
 
 class Upgrade:
@@ -82,11 +81,10 @@ class Upgrade:
 
     def wait_for(self, node_id: str, version: str, timeout_s: float) -> None:
         """Return when the node is ready with this version (see readiness.py); else NotConvergedError."""
-        deadline = time.monotonic() + timeout_s
-        while reason := self._not_back(node_id, version):
-            if time.monotonic() >= deadline:
-                raise NotConvergedError(reason)
-            time.sleep(_POLL_INTERVAL_S)
+        for reason in poll(lambda: self._not_back(node_id, version), timeout_s):
+            if not reason:
+                return
+        raise NotConvergedError(reason)
 
     def finalize(self) -> Release:
         """Raise the cluster's version to the managers' release, for good; PreconditionError unless all nodes run it."""

@@ -4,7 +4,6 @@ import time
 from types import SimpleNamespace
 
 import pytest
-from swarm_cli.actions import rebalance
 from swarm_manager.http.docker.translate.services import _update_json
 
 from tests.unit.served_cluster import on_loop
@@ -100,6 +99,6 @@ def test_a_blocked_rebalance_fails_if_it_expires(cluster, swarm, monkeypatch, il
         on_loop(lambda: cluster.core.set_ready(task, is_ready=recovers))
         cluster.run(3601)
 
-    monkeypatch.setattr(rebalance, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pass_an_hour))
+    monkeypatch.setattr("swarm_api.client._polling.time", SimpleNamespace(monotonic=time.monotonic, sleep=pass_an_hour))
     done = swarm("service", "rebalance", "web")
     assert (done.code, "tasks left to move" in done.err) == ((0, False) if recovers else (4, True))

@@ -1,8 +1,7 @@
 """`swarm-cli route address`: addresses that survive the loss of a machine."""
 
-import time
-
 import click
+from swarm_api.client._polling import poll
 from swarm_api.overview_pb2 import SEVERITY_BUSY
 
 from swarm_cli.flags.common import each, quiet_option, reading_options, wide_option
@@ -10,7 +9,7 @@ from swarm_cli.render.output import echo, warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 
-_WAIT_S, _POLL_INTERVAL_S = 10.0, 0.2
+_WAIT_S = 10.0
 
 
 @click.group()
@@ -36,10 +35,8 @@ def add(ip: str, interface: str, constraints: tuple[str, ...]) -> None:
 
 
 def _warn_unless_held(ip: str) -> None:
-    deadline = time.monotonic() + _WAIT_S
-    while time.monotonic() < deadline:
-        time.sleep(_POLL_INTERVAL_S)
-        for status in current().client.floating_addresses.list():
+    for statuses in poll(current().client.floating_addresses.list, _WAIT_S, pause_first=True):
+        for status in statuses:
             if status.spec.address == ip and status.judgement.severity != SEVERITY_BUSY:
                 if status.remedy.action:
                     warn(f"{status.judgement.reason} {status.remedy.action}")

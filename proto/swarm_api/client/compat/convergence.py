@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import DeniedError, NotFoundError
 from swarm_api.client.waiting import Convergence, raise_failure, timed_out
@@ -206,8 +207,8 @@ def _check_not_failed(service: Service, progress: ServiceProgress | None) -> Non
 
 def poll_stopping(connection: ManagerConnection, ids: Sequence[str]) -> Iterator[WaitServicesResponse]:
     """Yield what is left to stop of the services, as one progress for all of them."""
-    while True:
-        listed = connection.call(lambda stub: stub.ListTasks, ListTasksRequest(service_ids=ids), _SILENCE_S)
+    request = ListTasksRequest(service_ids=ids)
+    for listed in poll(lambda: connection.call(lambda stub: stub.ListTasks, request, _SILENCE_S)):
         places = [task.node_id for task in listed.tasks if not is_over(task)]
         down = {}
         with contextlib.suppress(DeniedError):
@@ -215,4 +216,3 @@ def poll_stopping(connection: ManagerConnection, ids: Sequence[str]) -> Iterator
             down = {node.id: node_name(node) for node in nodes if node.status.state == NodeState.NODE_STATE_DOWN}
         lost = [down[node_id] for node_id in places if node_id in down]
         yield WaitServicesResponse(progress={"": ServiceProgress(stopping=len(places) - len(lost), down_nodes=lost)})
-        time.sleep(_POLL_INTERVAL_S)
