@@ -2711,17 +2711,45 @@ Global___ListVolumesResponse: _TypeAlias = ListVolumesResponse  # noqa: Y015
 class GetVolumeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _MoveVerdict:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _MoveVerdictEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[GetVolumeResponse._MoveVerdict.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        MOVE_VERDICT_UNSPECIFIED: GetVolumeResponse._MoveVerdict.ValueType  # 0
+        """from a manager before 0.5"""
+        MOVE_VERDICT_MOVING: GetVolumeResponse._MoveVerdict.ValueType  # 1
+        MOVE_VERDICT_CLEANING_UP: GetVolumeResponse._MoveVerdict.ValueType  # 2
+        """the copy that is no longer needed is not deleted yet"""
+        MOVE_VERDICT_AT_REST: GetVolumeResponse._MoveVerdict.ValueType  # 3
+        """also if the volume has never moved"""
+
+    class MoveVerdict(_MoveVerdict, metaclass=_MoveVerdictEnumTypeWrapper):
+        """Whether the latest move is over. Once it is not moving, `volume.move.phase` says whether it has succeeded."""
+
+    MOVE_VERDICT_UNSPECIFIED: GetVolumeResponse.MoveVerdict.ValueType  # 0
+    """from a manager before 0.5"""
+    MOVE_VERDICT_MOVING: GetVolumeResponse.MoveVerdict.ValueType  # 1
+    MOVE_VERDICT_CLEANING_UP: GetVolumeResponse.MoveVerdict.ValueType  # 2
+    """the copy that is no longer needed is not deleted yet"""
+    MOVE_VERDICT_AT_REST: GetVolumeResponse.MoveVerdict.ValueType  # 3
+    """also if the volume has never moved"""
+
     VOLUME_FIELD_NUMBER: _builtins.int
+    MOVE_VERDICT_FIELD_NUMBER: _builtins.int
+    move_verdict: Global___GetVolumeResponse.MoveVerdict.ValueType
     @_builtins.property
     def volume(self) -> _objects_pb2.Volume: ...
     def __init__(
         self,
         *,
         volume: _objects_pb2.Volume | None = ...,
+        move_verdict: Global___GetVolumeResponse.MoveVerdict.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["move_verdict", b"move_verdict", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -628,7 +628,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def MoveVolumes(self, request, context):
-        """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+        """Starts a move; GetVolume shows how it goes. A volume without data gets the node as its place.
         FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

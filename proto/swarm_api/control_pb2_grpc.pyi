@@ -88,7 +88,7 @@ class ControlStub:
     CreateVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateVolumeRequest, _control_pb2.CreateVolumeResponse]
     """Volumes that were not created are recorded when tasks first use them."""
     MoveVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.MoveVolumesRequest, _control_pb2.MoveVolumesResponse]
-    """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+    """Starts a move; GetVolume shows how it goes. A volume without data gets the node as its place.
     FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
     """
     CancelVolumeMove: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelVolumeMoveRequest, _control_pb2.CancelVolumeMoveResponse]
@@ -215,7 +215,7 @@ class ControlAsyncStub(ControlStub):
     CreateVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateVolumeRequest, _control_pb2.CreateVolumeResponse]  # type: ignore[assignment]
     """Volumes that were not created are recorded when tasks first use them."""
     MoveVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.MoveVolumesRequest, _control_pb2.MoveVolumesResponse]  # type: ignore[assignment]
-    """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+    """Starts a move; GetVolume shows how it goes. A volume without data gets the node as its place.
     FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
     """
     CancelVolumeMove: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelVolumeMoveRequest, _control_pb2.CancelVolumeMoveResponse]  # type: ignore[assignment]
@@ -537,7 +537,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.MoveVolumesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.MoveVolumesResponse, _abc.Awaitable[_control_pb2.MoveVolumesResponse]]:
-        """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+        """Starts a move; GetVolume shows how it goes. A volume without data gets the node as its place.
         FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
         """
 

@@ -1,13 +1,14 @@
 """Following the move of a volume, which the cluster carries out on its own."""
 
-import time
 from collections.abc import Sequence
+from itertools import chain
 
+from swarm_api.client._polling import poll
 from swarm_api.client.client import Client
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.client.resources import make_filter
+from swarm_api.control_pb2 import GetVolumeResponse
 from swarm_api.objects_pb2 import Volume, VolumeMove
-from swarm_api.states import is_moving
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
@@ -44,31 +45,33 @@ def follow_move(client: Client, names: Sequence[str], move_id: str, timeout_s: f
 
     CliError when the move failed; NotConvergedError after `timeout_s`, unless that is 0.
     """
-    began = moving_at = time.monotonic()
-    shown: dict[str, str] = {}
-    while True:
-        with client.connection.waiting():
-            volumes = [volume for volume in map(client.volumes.get, names) if volume.move.id == move_id]
-        if not volumes:
+
+    def ask() -> list[GetVolumeResponse]:
+        answers = [answer for answer in map(client.volumes.get_with_verdict, names) if answer.volume.move.id == move_id]
+        if not answers:
             raise CliError("Another move has followed this one; see 'swarm-cli volume ls'.")
-        first = volumes[0]
-        if is_moving(first):
-            moving_at = time.monotonic()
-            if timeout_s and moving_at - began > timeout_s:
-                raise NotConvergedError(f"The move continues after {timeout_s:g} s; see 'swarm-cli volume ls'.")
-            for volume in () if quiet else volumes:
-                if shown.get(volume.id) != (text := move_text(volume.move)):
-                    shown[volume.id] = text
-                    echo(f"{shown_name(volume)}: {text}", err=True)
-        elif not any(map(_has_leftover, volumes)):
+        return answers
+
+    shown: dict[str, str] = {}
+    for latest in poll(ask, timeout_s or None, interval_s=_POLL_INTERVAL_S, patient=client.connection):
+        if latest[0].move_verdict != GetVolumeResponse.MOVE_VERDICT_MOVING:
             break
-        elif time.monotonic() - moving_at > _LEFTOVER_TIMEOUT_S:
-            warn("The copy that is no longer needed is not deleted yet; the cluster keeps trying.")
+        for volume in () if quiet else (answer.volume for answer in latest):
+            if shown.get(volume.id) != (text := move_text(volume.move)):
+                shown[volume.id] = text
+                echo(f"{shown_name(volume)}: {text}", err=True)
+    else:
+        raise NotConvergedError(f"The move continues after {timeout_s:g} s; see 'swarm-cli volume ls'.")
+    later = poll(ask, _LEFTOVER_TIMEOUT_S, interval_s=_POLL_INTERVAL_S, patient=client.connection)
+    for answers in chain([latest], later):
+        if all(answer.move_verdict == GetVolumeResponse.MOVE_VERDICT_AT_REST for answer in answers):
             break
-        time.sleep(_POLL_INTERVAL_S)
-    if first.move.phase == VolumeMove.PHASE_FAILED:
-        raise CliError(f"Nothing was moved. {first.move.message}")
-    return volumes
+    else:
+        warn("The copy that is no longer needed is not deleted yet; the cluster keeps trying.")
+    move = answers[0].volume.move
+    if move.phase == VolumeMove.PHASE_FAILED:
+        raise CliError(f"Nothing was moved. {move.message}")
+    return [answer.volume for answer in answers]
 
 
 def services_of(client: Client, volumes: Sequence[Volume]) -> list[str]:
@@ -76,10 +79,6 @@ def services_of(client: Client, volumes: Sequence[Volume]) -> list[str]:
     names = {name for volume in volumes for name in volume_users(volume)}
     found = client.services.list(make_filter(names=names)) if names else ()
     return [service.id for service in found if service.spec.HasField("replicated")]
-
-
-def _has_leftover(volume: Volume) -> bool:
-    return any(one.node_id in (volume.move.source_node_id, volume.move.target_node_id) for one in volume.leftovers)
 
 
 keep_former_names(__name__)

@@ -22,6 +22,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._moves import move_verdict
 from swarm_api.spec.stack_parts import mounted_by, stands_for_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
@@ -78,8 +79,9 @@ class VolumeRpcs(PreparingServicer):
         return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:
-        """One volume."""
-        return GetVolumeResponse(volume=await self._get(VOLUME, request))
+        """One volume, and whether its latest move is over."""
+        volume = await self._get(VOLUME, request)
+        return GetVolumeResponse(volume=volume, move_verdict=move_verdict(volume))
 
     async def PlaceVolume(self, request: PlaceVolumeRequest) -> PlaceVolumeResponse:
         """Record a restore whose files are on the disk."""

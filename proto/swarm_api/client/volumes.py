@@ -13,6 +13,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release
+from swarm_api.spec._moves import move_verdict
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
@@ -28,6 +29,12 @@ class Volumes(Collection[Volume, VolumeSpec]):
     """Requests for volumes.  `remove` only forgets one: `Removals.delete_volumes` also deletes its data."""
 
     _kind = VOLUME
+
+    def get_with_verdict(self, name: str) -> api.GetVolumeResponse:
+        """Return a volume, and whether its latest move is over."""
+        response: api.GetVolumeResponse = self._call("GetVolume", api.GetRequest(id=name))
+        response.move_verdict = response.move_verdict or move_verdict(response.volume)
+        return response
 
     def unused(self, wanted: api.Filter | None = None) -> Sequence[Volume]:
         """The volumes that match and that no service names, whether it runs or not."""
