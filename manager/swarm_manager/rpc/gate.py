@@ -19,7 +19,7 @@ from swarm_api.security.trust_digest import TRUSTED_CA
 from swarm_manager.rpc.auth import Authenticate, Caller, Peer, caller_of
 from swarm_manager.rpc.door import Door, Request
 from swarm_manager.rpc.permissions import Rule
-from swarm_manager.rpc.status import StatusError
+from swarm_manager.rpc.status import StatusError, grpc_trailing
 
 _NODES = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"].full_name
 _CANCELLATION_LAG_S = 0.005
@@ -98,7 +98,7 @@ def _end(context: Any, status: StatusError) -> None:
     context.set_code(status.code)
     context.set_details(str(status))
     if status.trailing:
-        context.set_trailing_metadata(status.trailing)
+        context.set_trailing_metadata(tuple(grpc_trailing(status)))
 
 
 async def _only(context: Any) -> bytes:

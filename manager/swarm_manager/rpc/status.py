@@ -7,13 +7,17 @@ from collections.abc import Iterable
 from urllib.parse import quote
 
 import grpc
+from google.protobuf.any_pb2 import Any
 from swarm_api.client.error_detail import ERROR_DETAIL, detail_in
 from swarm_api.security.join_token import IdentityError
+from swarm_api.streams.payloads import carrying
+from swarm_api.types_pb2 import ErrorDetail
 
 from swarm_manager import errors
 from swarm_manager.ca.pki import PkiError
 
 _MAX_STATUS_BYTES = 7000  # gRPC's clients may drop a status whose metadata exceed 8 KiB
+_STANDARD_DETAILS = "grpc-status-details-bin"
 #: The first match along an exception's classes wins, so a subclass may differ from its parent.
 _CODES: dict[type[Exception], grpc.StatusCode] = {
     errors.BadRequestError: grpc.StatusCode.INVALID_ARGUMENT,
@@ -55,6 +59,34 @@ def _detail(error: Exception) -> list[tuple[str, bytes]]:
     """Return the metadata with the error's cause and remedy; none where they would leave no room for its sentence."""
     if not isinstance(error, errors.ManagerError) or error.detail is None:
         return []
-    detail = error.detail.SerializeToString()
-    size_bytes = len(quote(str(error), safe=" ")) + len(detail) * 4 // 3  # as gRPC encodes them
-    return [(ERROR_DETAIL, detail)] if size_bytes <= _MAX_STATUS_BYTES else []
+    trailing = [(ERROR_DETAIL, error.detail.SerializeToString())]
+    return trailing if _fits(str(error), trailing) else []
+
+
+def grpc_trailing(status: StatusError) -> list[tuple[str, str | bytes]]:
+    """Return the status's metadata and, if there is room, its detail once more where gRPC's libraries look for it.
+
+    Released clients read only our own key, so that has the first claim to the room.
+    """
+    own = [(key, value) for key, value in status.trailing if key != _STANDARD_DETAILS]  # a leader has sent both
+    if status.detail is None:
+        return own
+    both = [*own, (_STANDARD_DETAILS, _standard_status(status.code, str(status), status.detail))]
+    return both if _fits(str(status), both) else own
+
+
+def _standard_status(code: grpc.StatusCode, text: str, detail: ErrorDetail) -> bytes:
+    """Serialize a google.rpc.Status, whose three fields are not worth a dependency.
+
+    It has to repeat the code and the whole text: Go takes them from here, and Python checks that they are the same.
+    """
+    packed = Any()
+    packed.Pack(detail)
+    code_field = bytes((1 << 3, code.value[0]))  # field 1, a number below 128
+    return code_field + carrying(2, text.encode()) + carrying(3, packed.SerializeToString())
+
+
+def _fits(text: str, trailing: Iterable[tuple[str, str | bytes]]) -> bool:
+    """Return whether every client accepts a status of this size, as gRPC encodes it."""
+    metadata_bytes = sum(len(value) for _, value in trailing) * 4 // 3
+    return len(quote(text, safe=" ")) + metadata_bytes <= _MAX_STATUS_BYTES

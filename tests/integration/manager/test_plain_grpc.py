@@ -58,6 +58,9 @@ def test_text_through_a_follower_and_a_failover_leaves_no_variable_in_the_audit(
     with connect(deployer_folder(leader), follower) as channel:
         deploy = ControlStub(channel).DeployStack
         assert "hunter2" in refusal(deploy, wrong).details()
+        trailing = refusal(deploy, wrong).trailing_metadata()
+        (standard,) = [value for key, value in trailing if key == "grpc-status-details-bin"]
+        assert dict(trailing)["swarm-error-bin"] in standard
         wrong.name = "bank"
         assert refusal(deploy, wrong).code() == grpc.StatusCode.PERMISSION_DENIED
         request = DeployStackRequest(name="shop", source=text, compose=compose, request_id="r1")
