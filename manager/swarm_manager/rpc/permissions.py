@@ -38,8 +38,10 @@ from swarm_api import (
     volumes_pb2,
 )
 
+from swarm_manager.rpc import reflection_v1
+
 #: gRPC's own files cannot have our options.  Their RPCs show nothing of the state, and admit these roles.
-_STANDARD = {health_pb2.DESCRIPTOR: "user,manager", reflection_pb2.DESCRIPTOR: "user,manager"}
+_STANDARD = dict.fromkeys((health_pb2.DESCRIPTOR, reflection_pb2.DESCRIPTOR, reflection_v1.DESCRIPTOR), "user,manager")
 
 SERVED = (
     control_pb2.DESCRIPTOR,

@@ -2,13 +2,16 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from functools import cache
 
+from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse
 from grpc_reflection.v1alpha import reflection
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
 from swarm_manager.errors import NotFoundError
-from swarm_manager.rpc.permissions import SERVED
+from swarm_manager.rpc.auth import USER, caller
+from swarm_manager.rpc.permissions import SERVED, read_rules
 from swarm_manager.store.interface import Store
 
 _SERVICES = [service.full_name for file in SERVED for service in file.services_by_name.values()]
@@ -57,12 +60,17 @@ class HealthRpcs:
 
 
 class ReflectionRpcs:
-    """grpc.reflection.v1alpha, so that a client needs no .proto files."""
+    """grpc.reflection.v1 and v1alpha, so that a client needs no .proto files.  They are the same on the wire."""
 
-    async def ServerReflectionInfo(
-        self, requests: AsyncIterator[ServerReflectionRequest]
-    ) -> AsyncIterator[ServerReflectionResponse]:
-        """Answer each question about the API."""
-        servicer = reflection.aio.ReflectionServicer(_SERVICES)  # type: ignore[attr-defined]  # the stubs lack it
-        async for response in servicer.ServerReflectionInfo(requests, None):
+    async def ServerReflectionInfo(self, requests: AsyncIterator[Message]) -> AsyncIterator[ServerReflectionResponse]:
+        """Answer each question about the API.  A user's list leaves out the services that admit no user."""
+        listed = _services_of_users() if caller().role == USER else _SERVICES
+        servicer = reflection.aio.ReflectionServicer(listed)  # type: ignore[attr-defined]  # the stubs lack it
+        as_alpha = (ServerReflectionRequest.FromString(request.SerializeToString()) async for request in requests)
+        async for response in servicer.ServerReflectionInfo(as_alpha, None):
             yield response
+
+
+@cache
+def _services_of_users() -> list[str]:
+    return sorted({path.split("/")[1] for path, rule in read_rules().items() if USER in rule.roles})
