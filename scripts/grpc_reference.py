@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Print the reference of the users' RPCs as Markdown, from the comments in the .proto files.
+"""Print the reference of the users' RPCs as Markdown, from the comments in the .proto files, and name all others.
 
 MkDocs loads this file as a hook and puts the same text into the gRPC page, so there is no copy to keep up to date.
 """
@@ -11,7 +11,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pb2 import (
+    DescriptorProto,
+    FieldDescriptorProto,
+    FileDescriptorSet,
+    MethodDescriptorProto,
+)
 from grpc_tools import protoc
 from swarm_api import auth_pb2
 
@@ -19,6 +24,16 @@ ROOT = Path(__file__).resolve().parents[1] / "proto"
 _MARKER = "<!-- generated reference -->"
 _PACKAGE = ".swarm.v1."
 _CHILDREN = ("service", "method", "message_type", "nested_type", "enum_type", "field", "value")
+_INTERNAL = """### Services of nodes
+
+The `.proto` files also describe what nodes and managers say to each other. A user's certificate cannot call these
+services, and reflection does not list them for a user: {services}.
+
+These RPCs of the users' services are also closed to a user's certificate. They are for nodes, or for logging in.
+
+| service | RPCs |
+|---|---|
+{rows}"""
 
 
 def _parse() -> FileDescriptorSet:
@@ -48,6 +63,10 @@ def _markdown(comment: str) -> str:
     return "`".join(parts)
 
 
+def _admits_users(method: MethodDescriptorProto) -> bool:
+    return "user" in method.options.Extensions[auth_pb2.roles].split(",")
+
+
 class Reference:
     """The RPCs that users may call, and the types that those reach."""
 
@@ -65,12 +84,26 @@ class Reference:
                     self._comments[name] = _markdown(f"{location.leading_comments} {location.trailing_comments}")
 
     def text(self) -> str:
-        """Return a section for each service, then one for each type."""
+        """Return a section for each service of users, one for each type, and a last one with the other RPCs."""
         services = [self._service(name) for name in self._services]
         types: dict[str, str] = {}
         while missing := self._reached - types.keys():
             types |= {name: self._type(name) for name in missing}
-        return "".join([*services, "### Messages and enums\n\n", *(types[name] for name in sorted(types))])
+        return "".join(
+            [*services, "### Messages and enums\n\n", *(types[name] for name in sorted(types)), self._internal()]
+        )
+
+    def _internal(self) -> str:
+        """Name the RPCs that admit no user, without their types."""
+        whole, partly = [], []
+        for name in self._services:
+            methods = self._declared[name].method
+            closed = [f"`{method.name}`" for method in methods if not _admits_users(method)]
+            if len(closed) == len(methods):
+                whole.append(f"`{name.removeprefix(_PACKAGE)}`")
+            elif closed:
+                partly.append(f"| `{name.removeprefix(_PACKAGE)}` | {', '.join(closed)} |\n")
+        return _INTERNAL.format(services=", ".join(sorted(whole)), rows="".join(partly))
 
     def _service(self, name: str) -> str:
         rows = {
@@ -80,7 +113,7 @@ class Reference:
                 method.options.Extensions[auth_pb2.permission] or "admin",
             ]
             for method in self._declared[name].method
-            if "user" in method.options.Extensions[auth_pb2.roles].split(",")
+            if _admits_users(method)
         }
         return (
             f"### {name[1:]}\n\n{self._table(name, ['RPC', 'request', 'response', 'permission'], rows)}" if rows else ""

@@ -18,3 +18,12 @@ def test_the_page_has_the_users_rpcs_and_every_type_that_they_name():
     assert listed == {path for path, rule in read_rules().items() if "user" in rule.roles and not rule.is_standard}
     assert set(re.findall(r"\[([A-Z][\w.]+)\]\(#", page)) <= set(re.findall(r"^#### (.*)", page, re.MULTILINE))
     assert "| `variables` | map of string to string | as the shell's environment" in page
+
+
+def test_the_page_names_the_services_and_rpcs_of_nodes_apart() -> None:
+    page = on_page_markdown("<!-- generated reference -->")
+    of_users, of_nodes = page.split("### Services of nodes")
+    for name in ("Dispatcher", "NodeVolumes", "RenewNodeCertificate"):
+        assert f"`{name}`" in of_nodes
+        assert f"`{name}`" not in of_users
+    assert "`Control`" not in of_nodes
