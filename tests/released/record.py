@@ -11,12 +11,20 @@ from pathlib import Path
 
 from testbed import releases
 from testbed.cluster import Testbed
+from testbed.layout import CHECKOUT
 from testbed.process import run
 from testbed.swarm import STATE_DIR
 from tests.released.depot import Depot
 from tests.released.records import RECORDS
 from tests.released.sample import IMAGE, LISTINGS, Sample
 from tests.released.site import FOLDER, Site
+
+BUF = CHECKOUT / "manager/web/node_modules/.bin/buf"
+
+
+def record_protocol(sources: Path, record: Path) -> None:
+    """Keep the compiled .proto files, so that `buf breaking` needs neither git's history nor a network."""
+    run([BUF, "build", sources / "proto", "--exclude-source-info", "-o", record / "api.binpb.gz"])
 
 
 def record_surface(build: releases.Build, record: Path) -> None:
@@ -61,6 +69,7 @@ def main() -> None:
             parser.error(f"{record} exists, and a record is never made again")
         if not options.state_only:
             record_surface(build, Path(unfinished))
+            record_protocol(Path(source), Path(unfinished))
         record_state(build, Path(unfinished))
         shutil.copytree(unfinished, record, dirs_exist_ok=True)
     print(f"recorded {record}")
