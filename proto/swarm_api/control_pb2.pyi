@@ -4528,11 +4528,13 @@ class WatchEvent(_message.Message):
     class _ActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[WatchEvent._Action.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         ACTION_CREATE: WatchEvent._Action.ValueType  # 0
+        """JSON that leaves out zeros shows a creation without an action"""
         ACTION_UPDATE: WatchEvent._Action.ValueType  # 1
         ACTION_REMOVE: WatchEvent._Action.ValueType  # 2
 
     class Action(_Action, metaclass=_ActionEnumTypeWrapper): ...
     ACTION_CREATE: WatchEvent.Action.ValueType  # 0
+    """JSON that leaves out zeros shows a creation without an action"""
     ACTION_UPDATE: WatchEvent.Action.ValueType  # 1
     ACTION_REMOVE: WatchEvent.Action.ValueType  # 2
 

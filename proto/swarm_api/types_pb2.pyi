@@ -1257,7 +1257,8 @@ Global___RegistrySources: _TypeAlias = RegistrySources  # noqa: Y015
 @_typing.final
 class ErrorDetail(_message.Message):
     """Why a call failed and what to do about it, for programs that do not show the status message, which is written for
-    the command line. It is serialized in the trailing metadata `swarm-error-bin`. Without it, show the status message.
+    the command line. It is serialized in the trailing metadata `swarm-error-bin` and, unless it is very long, among the
+    details of the google.rpc.Status. Without it, show the status message.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
