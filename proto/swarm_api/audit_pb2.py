@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15swarm_api/audit.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\xdf\x01\n\x10ReadAuditRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x04\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x0c\n\x04kind\x18\x05 \x01(\t\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\x0e\n\x06\x66\x61iled\x18\x07 \x01(\x08\x12\x0e\n\x06\x66ollow\x18\x08 \x01(\x08\x12\r\n\x05stale\x18\t \x01(\x08\x12\r\n\x04tail\x18\xdc\x01 \x01(\r\"\"\n\x11ReadAuditResponse\x12\r\n\x05lines\x18\x01 \x03(\x0c\"%\n\x12RecordCallsRequest\x12\x0f\n\x07records\x18\x01 \x03(\x0c\"\x15\n\x13RecordCallsResponse2\xc7\x01\n\x05\x41udit\x12\x61\n\tReadAudit\x12\x1a.swarm.v1.ReadAuditRequest\x1a\x1b.swarm.v1.ReadAuditResponse\"\x19\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\tget audit0\x01\x12[\n\x0bRecordCalls\x12\x1c.swarm.v1.RecordCallsRequest\x1a\x1d.swarm.v1.RecordCallsResponse\"\x0f\xa2\xbb\x18\x07manager\xa8\xbb\x18\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15swarm_api/audit.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\xdf\x01\n\x10ReadAuditRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x04\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x0c\n\x04kind\x18\x05 \x01(\t\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\x0e\n\x06\x66\x61iled\x18\x07 \x01(\x08\x12\x0e\n\x06\x66ollow\x18\x08 \x01(\x08\x12\r\n\x05stale\x18\t \x01(\x08\x12\r\n\x04tail\x18\xdc\x01 \x01(\r\"4\n\x11ReadAuditResponse\x12\r\n\x05lines\x18\x01 \x03(\x0c\x12\x10\n\x07warning\x18\xae\x08 \x01(\t\"%\n\x12RecordCallsRequest\x12\x0f\n\x07records\x18\x01 \x03(\x0c\"\x15\n\x13RecordCallsResponse2\xc7\x01\n\x05\x41udit\x12\x61\n\tReadAudit\x12\x1a.swarm.v1.ReadAuditRequest\x1a\x1b.swarm.v1.ReadAuditResponse\"\x19\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\tget audit0\x01\x12[\n\x0bRecordCalls\x12\x1c.swarm.v1.RecordCallsRequest\x1a\x1d.swarm.v1.RecordCallsResponse\"\x0f\xa2\xbb\x18\x07manager\xa8\xbb\x18\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,11 +41,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READAUDITREQUEST']._serialized_start=91
   _globals['_READAUDITREQUEST']._serialized_end=314
   _globals['_READAUDITRESPONSE']._serialized_start=316
-  _globals['_READAUDITRESPONSE']._serialized_end=350
-  _globals['_RECORDCALLSREQUEST']._serialized_start=352
-  _globals['_RECORDCALLSREQUEST']._serialized_end=389
-  _globals['_RECORDCALLSRESPONSE']._serialized_start=391
-  _globals['_RECORDCALLSRESPONSE']._serialized_end=412
-  _globals['_AUDIT']._serialized_start=415
-  _globals['_AUDIT']._serialized_end=614
+  _globals['_READAUDITRESPONSE']._serialized_end=368
+  _globals['_RECORDCALLSREQUEST']._serialized_start=370
+  _globals['_RECORDCALLSREQUEST']._serialized_end=407
+  _globals['_RECORDCALLSRESPONSE']._serialized_start=409
+  _globals['_RECORDCALLSRESPONSE']._serialized_end=430
+  _globals['_AUDIT']._serialized_start=433
+  _globals['_AUDIT']._serialized_end=632
 # @@protoc_insertion_point(module_scope)

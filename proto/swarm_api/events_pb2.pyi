@@ -258,10 +258,13 @@ class ReadEventsResponse(_message.Message):
     EVENTS_FIELD_NUMBER: _builtins.int
     KEPT_SINCE_FIELD_NUMBER: _builtins.int
     COMPLETE_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
     position: _builtins.int
     """everything up to here was sent; continue after it"""
     complete: _builtins.bool
     """the last message: `until` is over, and everything before it was sent"""
+    warning: _builtins.str
+    """in the first message: why no event can match the request, and what to change"""
     @_builtins.property
     def events(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClusterEvent]: ...
     @_builtins.property
@@ -275,10 +278,11 @@ class ReadEventsResponse(_message.Message):
         events: _abc.Iterable[Global___ClusterEvent] | None = ...,
         kept_since: _timestamp_pb2.Timestamp | None = ...,
         complete: _builtins.bool = ...,
+        warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["kept_since", b"kept_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "events", b"events", "kept_since", b"kept_since", "position", b"position"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "events", b"events", "kept_since", b"kept_since", "position", b"position", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1010,12 +1010,15 @@ class NodeStorage(_message.Message):
     SHARED_BYTES_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     BUILD_CACHE_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """the node"""
     problem: _builtins.str
     """why it did not answer, one sentence"""
     layers_bytes: _builtins.int
     """of all images, each layer once"""
+    warning: _builtins.str
+    """why the request selects nothing, and what to change"""
     @_builtins.property
     def shared_bytes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """what each image shares with others, by its engine id"""
@@ -1037,10 +1040,11 @@ class NodeStorage(_message.Message):
         shared_bytes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         containers: _abc.Mapping[_builtins.str, Global___NodeStorage.Container] | None = ...,
         build_cache: _abc.Iterable[Global___NodeStorage.CacheRecord] | None = ...,
+        warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_cache", b"build_cache", "containers", b"containers", "layers_bytes", b"layers_bytes", "node_id", b"node_id", "problem", b"problem", "shared_bytes", b"shared_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_cache", b"build_cache", "containers", b"containers", "layers_bytes", b"layers_bytes", "node_id", b"node_id", "problem", b"problem", "shared_bytes", b"shared_bytes", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,7 +29,10 @@ class AuditRpcs(ServicerBase):
         await self._view(stale=request.stale)
         wanted, position = _Filter(request), request.after
         log, count = self._store.snapshot.audit, min(request.tail, _AT_ONCE)
-        yield ReadAuditResponse(lines=await tail(log, count, lambda _, line: line if wanted.admits(line) else None))
+        first = ReadAuditResponse(lines=await tail(log, count, lambda _, line: line if wanted.admits(line) else None))
+        if request.HasField("until") and ns(request.since) > ns(request.until):
+            first.warning = "No record can match, because since is later than until; swap them."
+        yield first
         if count:
             position = log.end - 1
         while True:

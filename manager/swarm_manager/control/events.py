@@ -43,6 +43,7 @@ class EventRpcs(ServicerBase):
         """First a message with only the `tail`, then the events that match, and those that come until `until`."""
         log = (await self._caught_up(request)).events
         first = await self._first_message(request, log)
+        first.warning = self._why_none_can_match(request)
         sent = position = first.position
         yield first
         sent_at = time.monotonic()
@@ -71,6 +72,14 @@ class EventRpcs(ServicerBase):
             return ReadEventsResponse(position=log.end - 1, events=self._linked(events))
         asked_from = _start(request, log)
         return ReadEventsResponse(position=max(asked_from, log.first - 1), kept_since=_gap(request, log, asked_from))
+
+    def _why_none_can_match(self, request: ReadEventsRequest) -> str:
+        if request.HasField("until") and ns(request.since) > ns(request.until):
+            return "No event can match, because since is later than until; swap them."
+        asks_for_past = request.HasField("since") or request.HasField("after") or request.tail
+        if self._is_over(request) and not asks_for_past:
+            return "No event can match, because the stream begins now and until is over; set since or tail."
+        return ""
 
     def _linked(self, events: list[ClusterEvent]) -> list[ClusterEvent]:
         links = Links(self._store.snapshot, self._store.raft.node_id)

@@ -19,7 +19,7 @@ from typing import Any
 
 from swarm_api.control_pb2 import WatchEvent, WatchMessage, WatchRequest
 from swarm_api.kinds import ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, KINDS, wrap
-from swarm_api.objects_pb2 import Object
+from swarm_api.objects_pb2 import Object, ObjectKind
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.resource import listed
@@ -33,6 +33,8 @@ from swarm_manager.store.lookup import matches
 
 PROGRESS_S = 1.0
 
+# These have their own listings. A certificate is also little but keys, and of a kind that released clients do not know.
+_UNWATCHED = frozenset(kind.number for kind in (ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE))
 _ACTIONS = {
     Action.CREATE: WatchEvent.ACTION_CREATE,
     Action.UPDATE: WatchEvent.ACTION_UPDATE,
@@ -46,7 +48,7 @@ class WatchRpcs(ServicerBase):
     async def Watch(self, request: WatchRequest) -> AsyncIterator[WatchMessage]:
         """First the version at which the watch starts, then a message for each commit that changed what is watched."""
         start = await self._start(request.resume_from)
-        yield WatchMessage(version=start)
+        yield WatchMessage(version=start, warning=_warning(request))
         contact = LeaderContact(self._store)
         sent = reached = start
         sent_at = time.monotonic()
@@ -78,6 +80,11 @@ class WatchRpcs(ServicerBase):
         return resume_from or current
 
 
+def _warning(request: WatchRequest) -> str:
+    silent = [ObjectKind.Name(kind) for kind in sorted(set(request.kinds)) if kind in _UNWATCHED or kind not in KINDS]
+    return f"Watch has no events of {', '.join(silent)}; name other kinds, or call a List RPC." if silent else ""
+
+
 def _messages(
     request: WatchRequest, batches: Sequence[Batch], may_see: Callable[[Any], bool]
 ) -> Iterator[WatchMessage]:
@@ -88,9 +95,7 @@ def _messages(
 
 
 def _is_wanted(request: WatchRequest, event: Event) -> bool:
-    if event.kind == CERTIFICATE.number:  # little but keys, and of a kind that released clients do not know
-        return False
-    if event.kind in (ALERTING.number, BACKUP_SERIES.number, BACKUP_TARGET.number):  # they have their own listings
+    if event.kind in _UNWATCHED:
         return False
     if request.kinds and event.kind not in request.kinds:
         return False

@@ -133,4 +133,5 @@ async def test_the_stream_ends_at_the_time_it_was_asked_for() -> None:
     until.GetCurrentTime()
     until.nanos = until.nanos // 2  # whatever it is, it has passed
     messages = [one async for one in EventRpcs(manager.store).ReadEvents(ReadEventsRequest(until=until))]
-    assert messages == [ReadEventsResponse(position=1), ReadEventsResponse(position=1, complete=True)]
+    assert [(message.position, message.complete) for message in messages] == [(1, False), (1, True)]
+    assert not any(message.events for message in messages)
