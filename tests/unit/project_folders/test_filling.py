@@ -8,7 +8,7 @@ from swarm_api.spec.archives import split
 from swarm_api.spec.project_folders import inherit_folder
 from swarm_api.types_pb2 import FileArchive, Mount
 from swarm_worker.tasks.project_folders import fill_folders
-from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, may_be_deleted
+from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, list_before_load, may_be_deleted, write_list
 
 PROJECT = {"main.py": "v1", "db": "SQLite format 3\0", "lib/util.py": "util", "blank": ""}
 
@@ -23,7 +23,7 @@ class Node:
         """Start a task with these files, and return those that did not arrive."""
         archive = FileArchive()
         owner = {"uid": os.getuid(), "gid": os.getgid()}
-        for folder in sorted({"", *map(os.path.dirname, files)}):
+        for folder in sorted({"/".join(path.split("/")[:end]) for path in files for end in range(path.count("/") + 1)}):
             archive.entries.add(path=folder.encode(), is_folder=True, mode=0o750, **owner)
         for path, text in files.items():
             archive.entries.add(path=path.encode(), data=text.encode(), mode=0o640, **owner)
@@ -129,14 +129,45 @@ def test_a_program_that_ran_on_both_sides_keeps_all_its_files(tmp_path):
         assert node.files() == live | {"redis.conf": "b"}
 
 
-def test_a_database_from_a_dump_gets_no_parts_of_the_projects_copy(tmp_path):
+def test_no_part_of_a_local_run_arrives_in_any_folder(tmp_path):
     node = Node(tmp_path)
-    loaded = {"global/control": "loaded", "base/2/rows": "all"}
+    node.start({"messages/1.blk": "seed", "readers/next": "2", "site/index.html": "a"})
+    node.write("messages/1.blk", "seed, live")
+    node.start({"messages/1.blk": "seed, local", "readers/next": "3", "site/index.html": "b"}, is_recorded=True)
+    assert node.files() == {"messages/1.blk": "seed, live", "readers/next": "2", "site/index.html": "b"}
+
+
+def test_a_checkout_without_the_data_leaves_their_settings(tmp_path):
+    node = Node(tmp_path)
+    data = {"repo/db/rows": "seed", "repo/conf/server.conf": "closed"}
+    node.start(data | {"old/code.py": "a", "README": "hi"})
+    node.write("repo/db/rows", "live")
+    assert "/app/repo/conf/server.conf" in node.start({"README": "hi"}, is_recorded=True)
+    assert node.files() == data | {"repo/db/rows": "live", "README": "hi"}
+
+
+def test_settings_that_were_copied_back_can_be_edited_but_not_rolled_back(node):
+    node.write("main.py", "of the container")
+    node.start(PROJECT | {"main.py": "of the container"}, is_recorded=True)
+    assert node.start(PROJECT, is_recorded=True) == ("/app/main.py",)
+    assert node.files()["main.py"] == "of the container"
+    node.start(PROJECT | {"main.py": "of the container"}, is_recorded=True)
+    node.start(PROJECT | {"main.py": "edited"}, is_recorded=True)
+    assert node.files()["main.py"] == "edited"
+
+
+def test_a_database_from_a_dump_gets_the_projects_settings_and_none_of_its_data(tmp_path):
+    node = Node(tmp_path)
+    for name in ("server.conf", "users.conf", "other.conf"):
+        node.write(name, "of the image")
+    sent = list_before_load(node.folder)
+    loaded = {"db/3.seg": "all rows", "users.conf": "of the dump"}
     for path, text in loaded.items():
         node.write(path, text)
-    project = {"global/control": "of a laptop", "base/1/rows": "stale", "server.conf": "a"}
-    assert node.start(project, is_recorded=True) == ("/app/global/control", "/app/base/1/rows")
-    assert node.files() == loaded | {"server.conf": "a"}
+    write_list(node.folder, sent, is_inside=True)
+    project = {"db/1.seg": "deleted rows", "server.conf": "closed", "users.conf": "old"}
+    assert set(node.start(project, is_recorded=True)) == {"/app/db/1.seg", "/app/users.conf"}
+    assert node.files() == loaded | {"server.conf": "closed", "other.conf": "of the image"}
 
 
 @pytest.mark.parametrize(("written", "sent"), [("db-wal", "db"), ("db", "db-wal")])

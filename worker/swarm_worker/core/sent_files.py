@@ -4,10 +4,10 @@ It is a merge of three states: what the last deploy sent, what this one sends, a
 user's is applied unless it could cost a program's data:
 
 * A file that a container has changed stays, also after the user has copied it back into the project.
-* Where both have changed a file, the program has run on both sides. Its other files in that folder belong together, so
-  only code and settings arrive there. That holds for all folders if it is not known what was sent, as after a dump was
-  loaded into empty files.
-* Only code and settings are deleted. Anything else may be data that this checkout of the project lacks.
+* Where both have changed a data file, the program has run on both sides. Its files belong together, so only code,
+  settings and a site's pages and pictures arrive. The same holds after a dump was loaded.
+* Only code and settings are deleted. Anything else may be data that this checkout of the project lacks, and the
+  settings that are missing together with such a file stay, too.
 """
 
 import posixpath
@@ -21,6 +21,7 @@ SQLITE = "sqlite:"  #: begins the content of such a database
 _CODE_OR_SETTINGS = re.compile(
     r".*\.(py|[cm]?js|tsx?|jsx|vue|php|rb|go|java|sh|pl|lua|s?css|conf|cfg|cnf|ini|toml|ya?ml|properties|template)"
 )
+_OF_SITE = re.compile(r".*\.(html?|md|map|svg|png|jpe?g|gif|webp|ico|woff2?|ttf)")  # no database consists of these
 _LOG = re.compile(r"\D.*\.log")  # not 000003.log, which is a part of a database
 #: SQLite keeps one database in these files. Any of them without the others destroys it.
 _OF_DATABASE = ("", "-wal", "-shm", "-journal")
@@ -51,27 +52,48 @@ Look = Callable[[str], FileState | None]
 
 
 def merge(
-    before: Mapping[str, FileState], sent: Mapping[str, FileState], look: Look, yielded: Container[str] = ()
+    before: Mapping[str, FileState],
+    sent: Mapping[str, FileState],
+    look: Look,
+    yielded: Container[str] = (),
+    *,
+    is_loaded: bool = False,
 ) -> list[tuple[Action, str]]:
     """Return the steps in their order. `look` says what the volume has; `yielded` paths belong to the containers."""
     changed = sorted(path for path in before.keys() | sent.keys() if before.get(path) != sent.get(path))
     actions = {path: list(_actions(path, before, sent.get(path), look, yielded)) for path in changed}
-    disputed = {
-        posixpath.dirname(path)
-        for path in changed
-        if Action.KEEP in actions[path] and not _stands_alone(path, before, sent)
-    }
-    is_all_disputed = bool(disputed) and not before
-    steps = []
-    for path in filter(actions.get, changed):
-        is_folder = _content(before.get(path) or sent.get(path)) == FOLDER
-        is_at_risk = is_all_disputed or posixpath.dirname(path) in disputed or Action.REMOVE in actions[path]
-        is_harmless = is_folder or actions[path][0] in (Action.SET_OWNER, Action.YIELD)
-        if is_at_risk and not (is_harmless or _CODE_OR_SETTINGS.fullmatch(path)):
+    files = [path for path in changed if actions[path] and _content(before.get(path) or sent.get(path)) != FOLDER]
+    is_disputed = is_loaded or any(
+        Action.KEEP in actions[path] and not _stands_alone(path, before, sent) for path in files
+    )
+    places_of_data = {_place(path, sent) for path in files if path not in sent and not _is_authored(path)}
+    for path in files:
+        if Action.REMOVE in actions[path]:
+            stays = not is_code_or_settings(path) or _place(path, sent) in places_of_data
+        else:
+            stays = is_disputed and not _is_authored(path) and actions[path][0] not in (Action.SET_OWNER, Action.YIELD)
+        if stays:
             actions[path] = [Action.KEEP]
-        steps += [(action, path) for action in actions[path]]
+    steps = [(action, path) for path in changed for action in actions[path]]
     removals = [step for step in reversed(steps) if step[0] is Action.REMOVE]
     return [*removals, *(step for step in steps if step[0] is not Action.REMOVE)]
+
+
+def is_code_or_settings(path: str) -> bool:
+    """Say whether a file of this name is one that people write, and programs read."""
+    return bool(_CODE_OR_SETTINGS.fullmatch(path))
+
+
+def _is_authored(path: str) -> bool:
+    return is_code_or_settings(path) or bool(_OF_SITE.fullmatch(path))
+
+
+def _place(path: str, sent: Container[str]) -> str:
+    """Return the outermost folder around a lost file that the project has lost too, or else the file's own."""
+    place = posixpath.dirname(path)
+    while place and posixpath.dirname(place) not in sent and posixpath.dirname(place):
+        place = posixpath.dirname(place)
+    return place
 
 
 def _actions(
@@ -82,7 +104,7 @@ def _actions(
         if present is not None and present[1:] == old[1:] and (present.content == FOLDER) == (old.content == FOLDER):
             yield Action.SET_OWNER
     elif _content(present) == _content(new):
-        if new is not None and new.content != FOLDER and not _CODE_OR_SETTINGS.fullmatch(path):
+        if new is not None and new.content != FOLDER:
             yield Action.YIELD
     elif _is_containers(path, before, look, yielded):
         yield Action.KEEP
@@ -97,9 +119,8 @@ def _actions(
 
 
 def _is_containers(path: str, before: Mapping[str, FileState], look: Look, yielded: Container[str]) -> bool:
-    """Code and settings are the user's again once the volume has them as they were sent."""
     files = _with_companions(path)
-    if any(one in yielded for one in files) and not _CODE_OR_SETTINGS.fullmatch(path):
+    if any(one in yielded for one in files):
         return True
     return any(_content(look(one)) != _content(before.get(one)) for one in files)
 
@@ -108,7 +129,7 @@ def _stands_alone(path: str, before: Mapping[str, FileState], sent: Mapping[str,
     """Say whether the file needs no others of its folder."""
     database = _DATABASE_SUFFIX.sub("", path)
     is_sqlite = any((_content(files.get(database)) or "").startswith(SQLITE) for files in (before, sent))
-    return is_sqlite or bool(_LOG.fullmatch(posixpath.basename(path)) or _CODE_OR_SETTINGS.fullmatch(path))
+    return is_sqlite or bool(_LOG.fullmatch(posixpath.basename(path))) or _is_authored(path)
 
 
 def _content(state: FileState | None) -> str | None:

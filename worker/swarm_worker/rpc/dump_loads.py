@@ -13,8 +13,9 @@ from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import DumpLoader, RestoreProgress
 from swarm_api.objects_pb2 import Task
 from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.spec.archives import archives_of
 from swarm_api.spec.written_data import is_local
-from swarm_api.specs_pb2 import Hook
+from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker import procfs
@@ -25,6 +26,7 @@ from swarm_worker.rpc.backup_hooks import BackupHooks
 from swarm_worker.tasks.executor import TaskExecutor
 from swarm_worker.tasks.runtime import CreateOrder, NotFoundError, RefusedError
 from swarm_worker.tasks.scratch import Scratch, data_name, folder_in, harmless, mount_of
+from swarm_worker.volumes.sent_list import list_before_load
 
 _POLL_INTERVAL_S = 0.25
 _START_TIMEOUT_S = 900
@@ -94,6 +96,7 @@ class DumpLoads(BackupHooks):
             await uninterrupted(loaders.start(self._engine, name))
             await _run_hooks(loading, name, spec.post_start)
             self._loader_containers[loading.task.id] = await self._ready(loading, name)
+            await uninterrupted(asyncio.to_thread(note_settings_of_image, spec, scratches))
             await self._feed(loading, name)
             await self._shut_down(loading, name)
         finally:
@@ -202,6 +205,15 @@ class DumpLoads(BackupHooks):
 def container_name(note: Path) -> str:
     """Name a loader after the note of its files, so that the next worker finds both."""
     return f"raftswarm.{note.name}"
+
+
+def note_settings_of_image(container: ContainerSpec, scratches: Mapping[str, Scratch]) -> None:
+    """Note the defaults that the service has written into a project's folder. The project's settings replace them."""
+    with_files = archives_of(container)
+    for mount in container.mounts:
+        scratch = scratches.get(data_name(mount))
+        if scratch and scratch.began_empty and mount.target in with_files and scratch.sent_list is None:
+            scratch.sent_list = list_before_load(scratch.staging.files)
 
 
 async def _run_hooks(loading: Loading, name: str, hooks: Sequence[Hook]) -> None:

@@ -49,6 +49,7 @@ from swarm_worker.volumes.data_folders import (
 from swarm_worker.volumes.own_entries import LOST_AND_FOUND, data_entries, half_swaps
 from swarm_worker.volumes.prefetch import fetching
 from swarm_worker.volumes.reader import read_folder
+from swarm_worker.volumes.sent_list import write_list
 from swarm_worker.volumes.snapshots import receive_dump, received_chunks
 from swarm_worker.volumes.staging import Staging, clear_noted
 from swarm_worker.volumes.swap import swapped
@@ -320,6 +321,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 continue
             if name in restore.parts or not await _on_thread(scratch.is_untouched):
                 changed[name] = scratch
+                if scratch.sent_list is not None:
+                    await _on_thread(partial(write_list, scratch.staging.files, scratch.sent_list, is_inside=True))
                 await _on_thread(scratch.staging.sync)
         kept = {name: scratch for name, scratch in changed.items() if scratch.keeps_old_files}
         for name, scratch in kept.items():

@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import filterfalse
 from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine
@@ -23,7 +24,7 @@ from swarm_api.spec.project_folders import files_digest, first_volume, inherit_f
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
 
-from swarm_worker.core.sent_files import FOLDER, Action, FileState, merge
+from swarm_worker.core.sent_files import FOLDER, Action, FileState, is_code_or_settings, merge
 from swarm_worker.tasks.files import kinds_of_mounts
 from swarm_worker.tasks.pinned_binds import opened
 from swarm_worker.tasks.runtime import RefusedError
@@ -33,6 +34,7 @@ from swarm_worker.volumes.sent_list import SentList, key_of
 from swarm_worker.volumes.staging import sync_file_system
 
 _MAX_NAMED = 10  # files that did not arrive; the status of a task is part of the state
+_MAX_EARLIER = 50  # releases
 _FIRST_ENGINE_WITH_SUBPATHS = 26
 _AGE_NS = 2 * 10**9  # of the files in a new volume, so that even the earliest write has another time
 _MAX_SINGLE_SYNCS = 50  # one call for the file system is faster for more, but waits for all other programs' writes
@@ -181,20 +183,31 @@ class _Volume:
     def _update(self, sent: SentList, files: Files) -> list[str]:
         """Merge the files into the volume and its list. Return those that stay although the project has lost them."""
         states = {path: _state_of(path, entry) for path, entry in files.items()}
-        paths = set(files)
-        if not sent.files.keys() <= set(map(key_of, paths)):  # the list does not say which paths the project has lost
-            paths.update(path for path, *_ in sent_list.entries(self._folder, lambda path: key_of(path) in sent.files))
-        before = {path: sent.files[key_of(path)] for path in paths if key_of(path) in sent.files}
+        before = self._sent_before(sent, states)
         yielded_keys = set(sent.yielded)
         yielded = {path for path in before if key_of(path) in yielded_keys}
-        steps = merge(before, states, self._look, yielded)
+        # The user may edit code and settings that they have copied back, but a rollback knows nothing of them.
+        guarded = yielded if self._release in sent.earlier else set(filterfalse(is_code_or_settings, yielded))
+        steps = merge(before, states, self._look, guarded, is_loaded=sent.is_loaded)
         kept = [path for action, path in steps if not self._apply(action, path, files)]
         self._sync([path for action, path in steps if action not in (Action.KEEP, Action.YIELD)])
-        sent.release, sent.version = self._release, self._task.spec_version.index
+        yielded -= {path for action, path in steps if action in (Action.WRITE, Action.REWRITE)}
+        sent.earlier = [*sent.earlier, sent.release][-_MAX_EARLIER:]
+        sent.release, sent.version, sent.is_loaded = self._release, self._task.spec_version.index, False
         sent.files = {key_of(path): state for path, state in states.items()}
         sent.kept = [key_of(path) for path in kept if path in files]
-        sent.yielded = sorted(key_of(path) for path in (*yielded, *kept) if path in files)
+        sent.yielded = sorted({key_of(path) for path in (*yielded, *kept) if path in files})
         return [path for path in kept if path not in files and before[path].content != FOLDER]
+
+    def _sent_before(self, sent: SentList, states: Mapping[str, FileState]) -> dict[str, FileState]:
+        """Return the list's files by their paths. After a load, only the image's settings that the project has too."""
+        known = {path: sent.files[key_of(path)] for path in states if key_of(path) in sent.files}
+        if sent.is_loaded:
+            return {path: states[path]._replace(content=state.content) for path, state in known.items()}
+        if len(known) < len(sent.files):  # the list does not say which paths the project has lost
+            present = (path for path, *_ in sent_list.entries(self._folder, lambda path: key_of(path) in sent.files))
+            known |= {path: sent.files[key_of(path)] for path in present if key_of(path) in sent.files}
+        return known
 
     def _sync(self, paths: Collection[str]) -> None:
         """Have these paths on the disk before the list names them: a file that a power cut spoils looks written."""

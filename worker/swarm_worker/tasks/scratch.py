@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import Mount
 
 from swarm_worker.tasks.pinned_binds import opened
 from swarm_worker.volumes.reader import fingerprint
+from swarm_worker.volumes.sent_list import SentList
 from swarm_worker.volumes.staging import Staging
 
 _TRANSIENT = re.compile(r"/(run|dev/shm)(/.*)?|/(tmp|var/tmp|var/log)")  # what is written there is no data
@@ -31,6 +32,7 @@ class Scratch:
     keeps_old_files: bool = False  #: after the swap
     began_empty: bool = False
     first_fingerprint: str = ""
+    sent_list: SentList | None = None  #: to go among the files, if they stand for a project's folder and began empty
 
     def inner(self, path: str) -> Path:
         """Return a folder among the files, made if it is missing. No link leads out of them."""

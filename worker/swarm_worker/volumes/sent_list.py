@@ -17,7 +17,7 @@ from swarm_api.files.atomic_file import sync_folder
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
 
-from swarm_worker.core.sent_files import FOLDER, SQLITE, FileState
+from swarm_worker.core.sent_files import FOLDER, SQLITE, FileState, is_code_or_settings
 
 LIST_NAME = ".raftswarm-sent"
 _WRITTEN = "written"  # a mark next to the files, which makes that finding final
@@ -37,6 +37,8 @@ class SentList:
     yielded: list[str] = field(default_factory=list)  #: those that belong to the containers
     mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
+    earlier: list[str] = field(default_factory=list)  #: the releases before this one, by which a rollback is known
+    is_loaded: bool = False  #: a dump went into the empty volume, and `files` has the settings that the image made
 
 
 def key_of(name: str) -> str:
@@ -76,6 +78,8 @@ def read_list(folder: Path) -> SentList:
                 yielded=list(map(str, found.yielded)),
                 mount_points=list(map(str, found.mount_points)),
                 services=dict(found.services),
+                earlier=list(map(str, found.earlier)),
+                is_loaded=bool(found.is_loaded),
             )
     return SentList()
 
@@ -120,6 +124,16 @@ def entries(folder: Path, enters: Callable[[str], bool]) -> Iterator[tuple[str, 
         found = [name for name in (*folders, *names) if not is_cache(name)]
         folders[:] = [name for name in folders if not is_cache(name) and enters(prefix + name)]
         yield from ((prefix + name, name, parent) for name in found)
+
+
+def list_before_load(folder: Path) -> SentList:
+    """Return the list for a volume that a service has just set up, and into which a dump will be loaded."""
+    found = SentList(is_loaded=True)
+    for path, name, parent in entries(folder, lambda _: True):
+        if is_code_or_settings(path):
+            with suppress(FileNotFoundError):
+                found.files[key_of(path)] = state_of(path, name, parent)
+    return found
 
 
 @dataclass(frozen=True, slots=True)
