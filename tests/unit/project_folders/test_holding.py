@@ -70,6 +70,14 @@ def test_services_that_may_write_begin_together_and_are_not_restarted(cluster):
     assert [task.id for name in ("web", "worker") for task in cluster.running(name)] == before
 
 
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_reader_with_data_of_its_own_begins_with_the_writer(cluster, order):
+    sidecar = spec("backup", read_only=True)
+    sidecar.task.container.mounts.add(type=Mount.TYPE_VOLUME, source="backups", target="/backups")
+    start(cluster, *[spec("web"), sidecar][::order])
+    assert cluster.nodes_of("backup") == cluster.nodes_of("web")
+
+
 def test_readers_replicas_and_later_services_come_to_the_written_files(cluster):
     start(cluster, spec("web", replicas=3), spec("front", read_only=True, replicas=2))
     writer = cluster.running("web")[1]

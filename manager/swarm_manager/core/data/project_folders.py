@@ -17,6 +17,7 @@ from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import files_digest, first_volume, folder_of_volume, inherit_folder, open_folders
+from swarm_api.spec.written_data import written_data
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_STARTING, Mount, PortConfig
 
@@ -120,17 +121,19 @@ def has_written_folders(view: View, service: Service) -> bool:
 
 
 def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
-    """Return where other services may write the task's folders. On two nodes, their files would come to differ."""
-    written = {mount.project_folder for mount in open_folders(task.spec.container) if not mount.read_only}
-    if not written or view.services[task.service_id].spec.replicated.replicas > 1:
+    """Return where the other services of the task's folders run, if data may come to hold both apart."""
+    folders = {mount.project_folder for mount in open_folders(task.spec.container)}
+    if not (folders and _may_write(task)) or view.services[task.service_id].spec.replicated.replicas > 1:
         return set()
-    fellows = {service.id for folder in written for service in services_with(view, folder)} - {task.service_id}
+    fellows = {service.id for folder in folders for service in services_with(view, folder)} - {task.service_id}
     tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
-    return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other, written)}
+    return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other)}
 
 
-def _may_write(task: Task, folders: set[str]) -> bool:
-    return any(mount.project_folder in folders and not mount.read_only for mount in task.spec.container.mounts)
+def _may_write(task: Task) -> bool:
+    """Say whether the task may write any local data. One that cannot is free to follow a folder's writer."""
+    folders = (mount for mount in task.spec.container.mounts if mount.project_folder)
+    return any(not mount.read_only for mount in folders) or bool(written_data(task.spec))
 
 
 def folder_warnings(view: View, tasks: list[Task]) -> Iterator[str]:
