@@ -1,10 +1,14 @@
 """The commands of docker compose for a project that is deployed: `scale`, `stop`, `start`, `kill`, `port` and more."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 
 import click
+from swarm_api.client.errors import ClientError
+from swarm_api.compose import ComposeError
 from swarm_api.containers_pb2 import SignaledTask
+from swarm_api.naming import name_in_stack
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import PortConfig
 
@@ -21,7 +25,7 @@ from swarm_cli.flags.common import (
 )
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
 
@@ -71,9 +75,22 @@ def restart(
 ) -> None:
     """Replace all tasks of the compose project, a few at a time, and start stopped services.
 
-    SERVICE is a name in the compose file. Default: all services.
+    SERVICE is a name in the compose file. Default: all services. Files that you have edited arrive only with 'up'.
     """
-    change_services("restart", services, Wait(detach, quiet, timeout_s), stack=project.stack(), grace_s=grace_s)
+    stack = project.stack()
+    _warn_of_edited_files(project, stack, services)
+    change_services("restart", services, Wait(detach, quiet, timeout_s), stack=stack, grace_s=grace_s)
+
+
+def _warn_of_edited_files(project: ProjectChoice, stack: str, services: Sequence[str]) -> None:
+    """Under docker compose, a restart is the way to apply them."""
+    from swarm_api.project.edited_files import services_with_edited_files
+
+    with suppress(ComposeError, ClientError):  # a restart needs neither the files nor the right to deploy
+        edited = services_with_edited_files(current().client, project.load(services), stack)
+        chosen = {*services, *(name_in_stack(stack, short) for short in services)}
+        if names := [name for name in edited if name in chosen or not services]:
+            warn(f"The mounted files of {', '.join(names)} differ from yours; only 'swarm-cli up' sends them.")
 
 
 @click.command()

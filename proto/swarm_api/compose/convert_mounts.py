@@ -154,6 +154,8 @@ def _mount_from_project(
         mount.bind_create_source = False  # an empty folder cannot stand for the user's files
         if not stays:
             references, remark = _carry(mount, carried, folder, place, mounted)
+        if references and carried.files.is_file(source):
+            _say_if_written_elsewhere(source, data_folders, folder, place)
     spec.task.container.configs.extend(references)
     # The whole project is mounted for its code: every service's data would tie all of them to one node.
     can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
@@ -166,6 +168,17 @@ def _mount_from_project(
     if stays and source not in data_folders.volumes:
         return None
     return SentBind(spec.annotations.name, bind, [file.target.name for file in references], remark)
+
+
+def _say_if_written_elsewhere(file: Path, folders: DataFolders, project: Path, place: Section) -> None:
+    """The whole project is left out: it is mounted for its code, and such a file is one of settings."""
+    written = (outer for outer in file.parents if outer in folders.written and not project.is_relative_to(outer))
+    if (outer := next(written, None)) is not None:
+        place.warnings.note(
+            place.position,
+            f"is a copy of your file, and does not show what containers write in {outer.name}/. "
+            "If they change it, mount that folder instead.",
+        )
 
 
 def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:

@@ -463,3 +463,17 @@ def test_no_deps_does_not_wait_for_what_is_not_deployed(cluster: ServedCluster, 
     assert sorted(slots(cluster)) == ["shop_web.1", "shop_web.2"]
     assert swarm("up").code == swarm("stack", "plan").code == 0
     assert not cluster.service("shop_web").spec.depends_on[0].optional
+
+
+@pytest.mark.parametrize("mount", ["./conf/a.conf:/a.conf:ro", "./conf:/conf:ro", "./conf:/conf"])
+def test_a_restart_says_that_it_does_not_send_edited_files(swarm, mount):
+    Path("conf").mkdir()
+    Path("conf/a.conf").write_text("open")
+    edit("image: web:1", f"image: web:1\n    volumes: ['{mount}']")
+    assert swarm("up", "-d").code == 0
+    assert "differ from yours" not in swarm("restart", "-d").err
+    Path("conf/a.conf").write_text("closed")
+    assert "differ from yours" not in swarm("restart", "-d", "agent").err
+    restarted = swarm("restart", "-d", "web")
+    assert restarted.code == 0
+    assert "files of shop_web differ from yours" in restarted.err

@@ -119,3 +119,9 @@ def test_a_service_of_0_4_changes_only_with_consent(stacks, cluster, project, fo
     request.allow_mount_changes = True
     changed = writable_folders.with_writable_folders(view, request, latest, Findings())
     assert changed.services[0].task.container.mounts[-1].project_folder
+
+
+def test_a_single_file_of_a_written_folder_is_called_a_copy(project):
+    mounts = {"web": "./data:/data, .:/app", "other": "./data/users:/u:ro, ./site.conf:/c:ro"}
+    warnings = project(mounts, {"data/users": "ann", "site.conf": "a"}).warnings
+    assert sum("is a copy of your file" in warning for warning in warnings) == 1
