@@ -1,5 +1,6 @@
 """`swarm-cli ps` and `ls`, and what the commands of docker compose share. It imports little: these two run often."""
 
+import sys
 from collections.abc import Sequence
 from typing import Any
 
@@ -53,6 +54,12 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
         elif can_stop(spec):
             active.add(spec.annotations.labels[STACK_LABEL])
     show_stacks(filters, without=stopped - active)
+
+
+def refuse_on_windows() -> None:
+    """Raise CliError on Windows, whose paths and modes of files would reach the nodes as they are."""
+    if sys.platform == "win32":
+        raise CliError("This command does not work on Windows; install and run swarm-cli in WSL.")
 
 
 def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:

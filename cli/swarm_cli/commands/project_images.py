@@ -20,7 +20,7 @@ from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.specs_pb2 import ContainerSpec
 
-from swarm_cli.commands.project import deployed_services, local_option, some_services
+from swarm_cli.commands.project import deployed_services, local_option, refuse_on_windows, some_services
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import each, reading_options, wide_option
 from swarm_cli.flags.param_type import DURATION
@@ -60,6 +60,7 @@ def build(
 
     Run 'up' to update the services. SERVICE is a name in the compose file. Default: all services.
     """
+    refuse_on_windows()
     if local and (node or timeout):
         raise click.UsageError("--node and --timeout are for builds on nodes; leave out --local")
     loaded = _loaded(project, services)

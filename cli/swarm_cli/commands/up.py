@@ -8,7 +8,7 @@ from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_cli.actions.deploy import deploy
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
-from swarm_cli.commands.project import local_option, some_services
+from swarm_cli.commands.project import local_option, refuse_on_windows, some_services
 from swarm_cli.flags.common import format_option, wait_limits
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.project import ProjectChoice, project_options
@@ -62,6 +62,7 @@ def up(
 
     With SERVICE, deploy only that service and its dependencies.
     """
+    refuse_on_windows()
     if no_deps and not services:
         raise click.UsageError("--no-deps needs the names of services")
     if local and build is False:

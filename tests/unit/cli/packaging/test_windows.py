@@ -8,7 +8,7 @@ import pytest
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("command", ["up", "node ls", "cluster up --print 127.0.0.1"])
+@pytest.mark.parametrize("command", ["up", "build", "node ls", "cluster up --print 127.0.0.1"])
 def test_on_windows_one_sentence_names_wsl(command: str, tmp_path: Path) -> None:
     """The libraries are imported first, because they would look for Windows' own modules."""
     windows = "sys.modules.update(fcntl=None, termios=None); sys.platform = 'win32'"
