@@ -18,7 +18,7 @@
 """
 
 from swarm_api.client.errors import NOTHING_DONE
-from swarm_api.types_pb2 import ErrorDetail, Remedy
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorDetail, ErrorReason, Remedy
 
 LEADERSHIP_LOST = "This manager does not lead any more."
 
@@ -28,9 +28,13 @@ class ManagerError(Exception):
 
     Advice that names a command or a flag goes into `remedy`, so that faces other than the command line can give their
     own. The sentence is then the cause and `remedy.cli`, joined by a semicolon unless the cause ends with a colon.
+    Code that has to tell errors of one class apart reads `reason`, never the sentence.
     """
 
-    def __init__(self, cause: str = "", remedy: Remedy | None = None) -> None:
+    def __init__(
+        self, cause: str = "", remedy: Remedy | None = None, *, reason: ErrorReason.ValueType = ERROR_REASON_UNSPECIFIED
+    ) -> None:
+        self.reason = reason
         self.detail: ErrorDetail | None = None
         if remedy is None:
             super().__init__(cause)

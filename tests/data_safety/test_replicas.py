@@ -78,6 +78,12 @@ def test_it_keeps_its_copy_and_says_why(run, steps, reason):
     assert moves(run) == []
 
 
+def test_no_sentence_of_its_reason_is_said_twice(run):
+    take(run, "replicate 3 0; cut n1; wait 31")
+    sentences = reasons(run).split(". ")
+    assert len(sentences) == len(set(sentences)) > 1
+
+
 def test_replicas_that_died_unnoticed_do_not_count(run):
     take(run, "replicate 2 1; cut n1")
     run.world.hosts["n2"].is_cut = True

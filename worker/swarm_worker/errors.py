@@ -11,6 +11,7 @@ WorkerError(Exception)
 """
 
 import grpc
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason
 
 
 class WorkerError(Exception):
@@ -42,8 +43,11 @@ class SessionError(WorkerError):
 
 
 class CallError(WorkerError):
-    """A call that came through a tunnel failed; its caller gets the code and the text."""
+    """A call that came through a tunnel failed; its caller gets the code, the text and the reason."""
 
-    def __init__(self, code: grpc.StatusCode, text: str) -> None:
+    def __init__(
+        self, code: grpc.StatusCode, text: str, reason: ErrorReason.ValueType = ERROR_REASON_UNSPECIFIED
+    ) -> None:
         super().__init__(text)
         self.code = code
+        self.reason = reason

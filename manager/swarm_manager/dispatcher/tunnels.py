@@ -30,8 +30,9 @@ from swarm_api.kinds import NODE
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.streams.payloads import MAX_MESSAGE_BYTES, carrying
-from swarm_api.types_pb2 import NodeState
+from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, NodeState
 
+from swarm_manager.core.state.compat import reason_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.pace import retry_pause_s
@@ -126,7 +127,7 @@ def why_lost(view: View, node_id: str) -> ManagerError | None:
     if node is None:
         return NotFoundError("The node was removed from the cluster.")
     if node.status.state == NodeState.NODE_STATE_DOWN:
-        return UnavailableError(f"The node is down: {node.status.message}")
+        return UnavailableError(f"The node is down: {node.status.message}", reason=ERROR_REASON_NODE_DOWN)
     return None
 
 
@@ -152,7 +153,8 @@ class Tunnels:
             while not (answer := await self._next(tunnel, upward)).HasField("status"):
                 yield answer.message
             if answer.status.code:
-                raise StatusError(_CODES.get(answer.status.code, grpc.StatusCode.UNKNOWN), sentence(answer.status.text))
+                code = _CODES.get(answer.status.code, grpc.StatusCode.UNKNOWN)
+                raise StatusError(code, sentence(answer.status.text), reason=reason_of(answer.status))
         finally:
             del self._tunnels[tunnel.id]
             tunnel.over.set()

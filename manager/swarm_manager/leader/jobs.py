@@ -100,6 +100,6 @@ class NodeLine:
                     yield answer.FromString(raw)
         except StatusError as error:
             said = str(error).replace("--node NODE ", f"--node {self.name} ")  # a worker does not know its node's name
-            raise StatusError(error.code, f"Node {self.name}: {said}") from error
+            raise StatusError(error.code, f"Node {self.name}: {said}", reason=error.reason) from error
         except (TimeoutError, DecodeError, StopAsyncIteration) as error:
             raise SilentNodeError(f"Node {self.name} gives no valid answer.") from error

@@ -8,6 +8,7 @@ from functools import partial
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.restic.errors import ResticError
+from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED
 
 from swarm_manager.core.backups.checks import (
     checked_targets,
@@ -104,6 +105,7 @@ class RepositoryUpkeep:
         self._pruned_s[series.id] = self.wall_s()
         done = set()
         why = ""
+        met_damage = False
         for target_id in sorted({record.target_id for record in series.expired}):
             ids = [record.snapshot_id for record in series.expired if record.target_id == target_id]
             try:
@@ -112,12 +114,16 @@ class RepositoryUpkeep:
                 done.update(ids)
             except (ManagerError, ResticError) as error:
                 why = str(error)[:MAX_PROBLEM_LENGTH]
+                met_damage = error.reason == ERROR_REASON_BACKUP_DAMAGED
 
         def note(current: BackupSeries) -> None:
             left = [copy_of(record) for record in current.expired if record.snapshot_id not in done]
             del current.expired[:]
             current.expired.extend(left)
             current.prune_error = why
+            current.ClearField("prune_met_damage")
+            if met_damage:
+                current.prune_met_damage = True
             current.pruning_host = ""
 
         await change_series(self.store, self.term, [series.id], note)

@@ -9,7 +9,7 @@ from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_over
-from swarm_api.types_pb2 import NodeRole, TaskState
+from swarm_api.types_pb2 import ERROR_REASON_LOG_REMOVED, NodeRole, TaskState
 
 from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.core.access.changes import permission_name
@@ -79,7 +79,7 @@ class TaskLogs:
     def has_ended(self, view: View, log: str) -> bool:
         task = view.tasks.get(log)
         if task is None:
-            raise NotFoundError("The task was removed, and its log with it.")
+            raise NotFoundError("The task was removed, and its log with it.", reason=ERROR_REASON_LOG_REMOVED)
         return is_over(task)
 
     def is_complete(self, view: View) -> bool:

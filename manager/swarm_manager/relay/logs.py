@@ -172,6 +172,7 @@ class LogCall:
             code = None if status is None else status.code
             if has_lines or not self._has_expired(read.log, code):
                 end.problem = str(status)
+                end.reason = error.reason
                 end.again = code is grpc.StatusCode.UNAVAILABLE
         await self._end_read(end)
 

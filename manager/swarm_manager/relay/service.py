@@ -45,7 +45,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
-from swarm_api.types_pb2 import Remedy
+from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, Remedy
 
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volume_checks import refuse_used_volume
@@ -340,7 +340,8 @@ class ContainerRpcs:
                 action="Bring the node back, or use the task that replaces this one.",
                 cli=f"bring it back, or see 'swarm-cli service ps {permission_name(task)}' for what replaces the task",
             )
-            raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down", remedy)
+            why = f"Task {task_name(task, node)} is on node {node}, which is down"
+            raise RefusedError(why, remedy, reason=ERROR_REASON_NODE_DOWN)
         return task
 
     async def _relay(

@@ -11,7 +11,7 @@ from google.protobuf.any_pb2 import Any
 from swarm_api.client.error_detail import ERROR_DETAIL, detail_in
 from swarm_api.security.join_token import IdentityError
 from swarm_api.streams.payloads import carrying
-from swarm_api.types_pb2 import ErrorDetail
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorDetail, ErrorReason
 
 from swarm_manager import errors
 from swarm_manager.ca.pki import PkiError
@@ -37,8 +37,15 @@ _CODES: dict[type[Exception], grpc.StatusCode] = {
 class StatusError(errors.ManagerError):
     """What a caller gets in place of an answer."""
 
-    def __init__(self, code: grpc.StatusCode, text: str, trailing: Iterable[tuple[str, str | bytes]] = ()) -> None:
-        super().__init__(text)
+    def __init__(
+        self,
+        code: grpc.StatusCode,
+        text: str,
+        trailing: Iterable[tuple[str, str | bytes]] = (),
+        *,
+        reason: ErrorReason.ValueType = ERROR_REASON_UNSPECIFIED,
+    ) -> None:
+        super().__init__(text, reason=reason)
         self.code = code
         self.trailing = tuple(trailing)
         self.detail = detail_in(self.trailing)
@@ -51,7 +58,8 @@ def status_of(error: Exception) -> StatusError | None:
     for kind in type(error).__mro__:
         if kind in _CODES:
             trailing = (*getattr(error, "trailing", ()), *_detail(error))
-            return StatusError(_CODES[kind], errors.sentence(str(error)), trailing)
+            reason = error.reason if isinstance(error, errors.ManagerError) else ERROR_REASON_UNSPECIFIED
+            return StatusError(_CODES[kind], errors.sentence(str(error)), trailing, reason=reason)
     return None
 
 

@@ -7,6 +7,8 @@ errors" and "damaged" when a server is busy, so its own verdict is ignored, and 
 import enum
 import re
 
+from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED, ERROR_REASON_UNSPECIFIED
+
 _MAX_DETAIL_LENGTH = 300
 _LAST_CHARACTERS = 16 * 1024  # of the messages, in which the cause is looked for
 
@@ -91,6 +93,8 @@ class ResticError(Exception):
         printable = "".join(filter(str.isprintable, detail.strip().removeprefix("Fatal: ")))
         super().__init__(f"{what} ({printable[:_MAX_DETAIL_LENGTH].rstrip('.')}); {remedy}.")
         self.cause = cause
+        is_damage = cause in (Cause.DAMAGED, Cause.VANISHED)
+        self.reason = ERROR_REASON_BACKUP_DAMAGED if is_damage else ERROR_REASON_UNSPECIFIED
 
 
 def explained(printed: str, otherwise: Cause, detail: str) -> ResticError:

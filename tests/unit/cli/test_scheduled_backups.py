@@ -9,6 +9,7 @@ import pytest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
+from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.backup_runner import BackupRunner
@@ -73,6 +74,8 @@ class Shop(WholeRepositories):
         self.requests.append(StoreSnapshotRequest.FromString(await anext(requests)))
         if fault == "full":
             raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "The target is full.")
+        if fault == "damaged":
+            raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "Other words.", reason=ERROR_REASON_BACKUP_DAMAGED)
         if fault == "hang":
             await asyncio.Event().wait()
         snapshot = {"id": "latest" if fault == "id" else f"{next(self.numbers):08}", **self.stored}
@@ -151,6 +154,14 @@ def test_a_new_leader_finishes_the_backup_of_a_stopped_service(shop, swarm):
     shop.lead()
     until(lambda: shop.series.records and shop.cluster.running("shop_db"))
     assert shop.running == [0, 0]
+
+
+@pytest.mark.parametrize("fault", ["full", "damaged"])
+def test_a_failed_backup_records_whether_it_met_damage(shop, swarm, fault):
+    shop.start("true")
+    shop.fault = fault
+    assert swarm("backups", "run", "shop_data").code == 1
+    assert shop.series.last.met_damage == (fault == "damaged")
 
 
 def test_the_default_covers_other_data_and_missed_times_make_one_backup(shop, swarm):

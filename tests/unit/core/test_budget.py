@@ -1,6 +1,7 @@
 """The disruption budget in the planner."""
 
 import pytest
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.ids import new_id
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -134,6 +135,16 @@ def test_a_partner_keeps_the_budget_of_its_sidecar(order):
     while cluster.plan() | cluster.step_workers():
         assert len(unavailable(cluster.snapshot, cluster.service("agent"))) <= 1
     assert [task.spec.container.image for task in cluster.running("db")] == ["app:2"] * 3
+
+
+def test_only_a_slot_that_a_backup_holds_is_worth_a_longer_wait():
+    cluster = members()
+    first = member(cluster, 1)
+    cluster.set_ready(first, is_ready=False)
+    assert not blocked(cluster.snapshot, [member(cluster, 2)]).awaits_backup
+    copy = {"annotations": {"name": "data"}, "node_id": first.node_id}
+    cluster.put(BackupSeries(id="series", spec=copy, run={"holds_tasks": True}))
+    assert blocked(cluster.snapshot, [member(cluster, 2)]).awaits_backup
 
 
 def test_another_budget_replaces_no_task():

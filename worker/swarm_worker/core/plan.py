@@ -50,7 +50,6 @@ from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 from swarm_worker.core.telling_line import telling_line
 
-NETWORK_FAILS = "waiting for its network: "
 KILL_RETRY_S = 10.0
 DRAIN_S = 1.0  # for requests that are under way, and for clients that have just looked the task up
 
@@ -107,6 +106,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
         record_exit(record, record.container)
     elif not context.engine_up:
         if record.container is None and not record.started:
+            record.network_problem = ""
             record.advance(TaskState.TASK_STATE_PREPARING, "waiting for the Docker engine")
     elif record.container is None:
         _prepare(record, context)
@@ -140,11 +140,14 @@ def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
 
 
 def _missing_network(record: TaskRecord, context: NodeContext) -> str:
+    """Say that the container waits for a network, if it does, and note in the record what is wrong with that."""
+    record.network_problem = ""
     for attachment in record.task.networks:
         if attachment.network_id not in context.ready_networks:
             problems = context.network_problems  # "": of the whole node
-            problem = problems.get(attachment.network_id) or problems.get("")
-            return NETWORK_FAILS + problem if problem else "waiting for its network"
+            problem = problems.get(attachment.network_id) or problems.get("", "")
+            record.network_problem = problem
+            return f"waiting for its network: {problem}" if problem else "waiting for its network"
     return ""
 
 
@@ -194,6 +197,7 @@ def _follow_runs(record: TaskRecord, container: Container, context: NodeContext)
     if not context.confirmed:
         return  # the run that is wanted on disk may be an earlier one than the container's
     standalone.observe(record, container)
+    record.network_problem = ""  # it counts only while a step below waits for the network
     if standalone.must_stop(record):
         send_stop_signal(record, container)
     elif record.run.spec_version != task.spec_version.index:

@@ -64,6 +64,7 @@ class TaskRecord:
     pull: TaskStatus.Pull.ValueType = TaskStatus.PULL_NONE
     assigned: bool = True
     network_generation: int = 0  # the networking must have applied it before the container is stopped
+    network_problem: str = ""  # of the network that its container waits for
     current_step: Step | None = None
     addresses: Addresses = Addresses.NOT_AWAITED
     stop: Stop = Stop.NOT_REQUESTED

@@ -5,7 +5,6 @@ from collections.abc import Iterable
 from swarm_api.defaults import MAX_PROBLEMS
 
 from swarm_worker.core.events import Step
-from swarm_worker.core.plan import NETWORK_FAILS
 from swarm_worker.core.record import Stop, TaskRecord
 
 _MAX_LENGTH = 400
@@ -45,6 +44,6 @@ def _failure(record: TaskRecord) -> str:
         return f"cannot {_VERBS[record.failure.step]} the container: {record.failure.error}"
     if record.running and record.stop is Stop.KILLED:
         return "cannot stop the container: its process outlives SIGKILL, as when a disk or a mount hangs"
-    if record.follows_runs and record.message.startswith(NETWORK_FAILS):  # the tasks of services move instead
-        return f"cannot connect the container: {record.message.removeprefix(NETWORK_FAILS)}"
+    if record.follows_runs and record.network_problem:  # the tasks of services move instead
+        return f"cannot connect the container: {record.network_problem}"
     return ""

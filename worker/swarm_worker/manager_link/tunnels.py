@@ -129,7 +129,7 @@ class Tunnels:
                 async for message in answers:
                     await link.send(carrying(TunnelUpward.MESSAGE_FIELD_NUMBER, message))
         except CallError as error:
-            return TunnelStatus(code=error.code.value[0], text=str(error))
+            return TunnelStatus(code=error.code.value[0], text=str(error), reason=error.reason)
         except grpc.aio.AioRpcError:
             raise
         except Exception:

@@ -92,7 +92,7 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
                 raise UnavailableError("Another call has taken over.")
             yield SnapshotProgress(done_bytes=run.result().size_bytes, is_complete=True, snapshot=run.result())
         except ResticError as error:
-            raise RefusedError(str(error)) from error
+            raise RefusedError(str(error), reason=error.reason) from error
         finally:
             run.cancel()
             self._background.start(_ended(run))

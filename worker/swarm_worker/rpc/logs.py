@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
+from swarm_api.types_pb2 import ERROR_REASON_LOG_REMOVED
 
 from swarm_worker.engine.calls import containers
 from swarm_worker.engine.log_frames import UNREADABLE, framed
@@ -60,7 +61,8 @@ class LogRpcs(ContainerRpcs):
             async for frames in self._frames(container_id, read, is_terminal=state.has_terminal):
                 yield frames
         except NotFoundError as error:
-            raise NotFoundError("Its container was removed, and its log with it.") from error
+            why = "Its container was removed, and its log with it."
+            raise NotFoundError(why, reason=ERROR_REASON_LOG_REMOVED) from error
         except RefusedError as error:
             if UNREADABLE in str(error):
                 raise _unreadable(state.log_driver) from error

@@ -104,4 +104,5 @@ class ContainerService(
                 async for answer in answers:
                     yield answer
         except EngineError as error:
-            raise CallError(_CODES.get(type(error), grpc.StatusCode.FAILED_PRECONDITION), str(error)) from error
+            code = _CODES.get(type(error), grpc.StatusCode.FAILED_PRECONDITION)
+            raise CallError(code, str(error), error.reason) from error

@@ -18,7 +18,7 @@ from typing import Protocol
 
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.specs_pb2 import Hook
-from swarm_api.types_pb2 import RegistrySource
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, RegistrySource
 
 from swarm_worker.core.events import (
     ActedOn,
@@ -53,6 +53,10 @@ RuntimeEvent = (
 
 class EngineError(Exception):
     """The engine did not do what was asked; the text says why, in one sentence."""
+
+    def __init__(self, text: str = "", *, reason: ErrorReason.ValueType = ERROR_REASON_UNSPECIFIED) -> None:
+        super().__init__(text)
+        self.reason = reason
 
 
 class UnavailableError(EngineError):

@@ -34,11 +34,13 @@ def cancel(series: BackupSeries, ids: Collection[str], now_s: int) -> list[str]:
         effects.append(f"It is too late to cancel the restore of {series.restore.volume}: it is about to end.")
     elif is_restoring(series) and series.restore.id in ids:
         end(series.restore, now_s, CANCELLED)
+        series.restore.was_cancelled = True
         effects.append(f"Cancelled the restore of {series.restore.volume}.")
     if series.test.id in ids:
         if series.test.is_default:  # no one waits for its result, so there is no failure to report
             put_off(series.test, now_s, DAY_S)
         else:
             end_test(series, now_s, CANCELLED)
+            series.test.cancelled_s = now_s
         effects.append(f"Cancelled the test restore of {name_of(series)}.")
     return effects

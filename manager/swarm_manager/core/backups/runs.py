@@ -110,8 +110,10 @@ def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s:
     series.ClearField("run")
 
 
-def fail(series: BackupSeries, why: str, now_s: int) -> None:
+def fail(series: BackupSeries, why: str, now_s: int, *, met_damage: bool = False) -> None:
     """End the run without a backup."""
     error, failures = why[:MAX_PROBLEM_LENGTH], series.last.failures + 1
     series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=now_s, error=error, failures=failures))
+    if met_damage:
+        series.last.met_damage = True
     series.ClearField("run")

@@ -105,6 +105,7 @@ def end_test(series: BackupSeries, now_s: int, why: str = "", *, was_loaded: boo
     series.test.id = ""
     series.test.ended_s = now_s
     series.test.error = why
+    series.test.ClearField("cancelled_s")
     series.test.obstacle = ""
     series.test.was_loaded = was_loaded
 

@@ -20,7 +20,6 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.backups.cancelling import CANCELLED
 from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S, runs_default_tests
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
@@ -29,6 +28,7 @@ from swarm_manager.core.backups.state_copies import awaits_state
 from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.schedule.copy_backups import last_good
+from swarm_manager.core.state.compat import is_cancelled_restore
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones
 
@@ -97,7 +97,7 @@ def _judgement(view: View, series: BackupSeries, faults: list[Fault], good: Back
 def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
     restore, name = series.restore, quote(name_of(series))
     is_latest = good is None or good.snapshot_id == restore.snapshot_id or good.taken_s < restore.ended_s
-    has_failed = restore.phase == restore.PHASE_FAILED and is_latest and restore.message != CANCELLED
+    has_failed = restore.phase == restore.PHASE_FAILED and is_latest and not is_cancelled_restore(restore)
     if not (has_failed or lacks_dump(series)):
         return
     reason = restore.message

@@ -17,8 +17,9 @@ from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY
 
 from swarm_manager.core.cluster.mass_silence import HOLD_S
+from swarm_manager.core.state.compat import is_marked_held
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.status import HELD, node_expected
+from swarm_manager.core.state.status import node_expected, node_held
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 
 _SILENT = "It sends no heartbeats."
@@ -45,7 +46,7 @@ def silent(view: View, node: Node, now: Timestamp, *, is_one_of_many: bool = Fal
         is_set = spec.HasField("maintenance_grace")
         grace_ns = duration_ns(spec.maintenance_grace) if is_set else seconds_ns(MAINTENANCE_GRACE_S)
     elif is_one_of_many:
-        return node_expected(view, node.id, NODE_STATE_DOWN, HELD, now, seconds_ns(HOLD_S))
+        return node_held(view, node.id, now, seconds_ns(HOLD_S))
     reason = "Its daemon was stopped." if is_restarting(node) else _SILENT
     return node_expected(view, node.id, NODE_STATE_DOWN, reason, now, grace_ns)
 
@@ -54,7 +55,7 @@ def overdue(view: View, node: Node, now: Timestamp) -> list[Change]:
     """The changes when the node's grace period has ended; else none."""
     if not node.status.HasField("expected_by") or is_excused(node, now):
         return []
-    reason = _SILENT if node.status.message == HELD else node.status.message
+    reason = _SILENT if is_marked_held(node.status) else node.status.message
     return node_expected(view, node.id, node.status.state, reason, now, 0)
 
 

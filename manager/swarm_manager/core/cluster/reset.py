@@ -103,6 +103,7 @@ def _as_worker(node: Node, reset: ClusterReset) -> Node:
         changed.status.message = OF_THE_ORIGINAL
         changed.status.since.CopyFrom(reset.restoration.restored_at)
         changed.status.ClearField("expected_by")
+        changed.status.ClearField("is_held")
     elif is_restored and node.status.state == NodeState.NODE_STATE_READY:
         changed.status.state = NodeState.NODE_STATE_DISCONNECTED
         changed.status.message = NOT_RETURNED

@@ -13,6 +13,7 @@ Theory of operation
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
+from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE, TASK, name_of, wrap
 from swarm_api.objects_pb2 import Service, Task
@@ -33,22 +34,29 @@ _MAX_NAMED = 3
 _IN_BACKUP = "is held for a backup"
 
 
+class UnavailableSlot(NamedTuple):
+    """Why a slot does not serve."""
+
+    clause: str  # such as "task 2 is not ready"
+    is_in_backup: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Blocked:
     """A service that cannot spare the tasks. Its text is a sentence without a full stop."""
 
     service: Service
     stopping: int  # how many of its slots would go down
-    unavailable: Mapping[SlotKey, str]  # the other slots that count, as `unavailable` gives them
+    unavailable: Mapping[SlotKey, UnavailableSlot]  # the other slots that count, as `unavailable` gives them
 
     @property
     def awaits_backup(self) -> bool:
         """Whether a backup holds one of the slots, which it gives back within its own time limit."""
-        return any(clause.endswith(_IN_BACKUP) for clause in self.unavailable.values())
+        return any(slot.is_in_backup for slot in self.unavailable.values())
 
     def __str__(self) -> str:
         budget = self.service.spec.max_unavailable
-        causes = list(self.unavailable.values())
+        causes = [slot.clause for slot in self.unavailable.values()]
         if len(causes) > _MAX_NAMED:
             causes[_MAX_NAMED:] = [f"{len(causes)} are unavailable in all"]
         if self.stopping > 1:
@@ -68,14 +76,14 @@ def blocked(view: View, tasks: Iterable[Task]) -> Blocked | None:
     return None
 
 
-def unavailable(view: View, service: Service, without: Collection[str] = ()) -> dict[SlotKey, str]:
-    """Return the unavailable slots, each with a clause such as "task 2 is not ready", if the tasks `without` stop."""
+def unavailable(view: View, service: Service, without: Collection[str] = ()) -> dict[SlotKey, UnavailableSlot]:
+    """Return the slots that are unavailable if the tasks `without` stop."""
     wanted = sorted(filter(is_wanted, view.tasks_of_service(service.id).values()), key=created_ns)
     causes: dict[SlotKey, list[str]] = {key: [] for key in _slots(view, service, wanted)}
     for task in wanted:
         cause = "is stopping" if task.id in without else _why_taken(view, task) or _why_down(view, task)
         causes[slot_key(task)].append(cause)
-    return {key: _clause(view, key, of_slot) for key, of_slot in sorted(causes.items()) if all(of_slot)}
+    return {key: _described(view, key, of_slot) for key, of_slot in sorted(causes.items()) if all(of_slot)}
 
 
 def charged(view: View, tasks: Iterable[Task]) -> list[Service]:
@@ -198,7 +206,8 @@ def _why_taken(view: View, task: Task) -> str:
     return "" if partner is None else _why_taken(view, partner)
 
 
-def _clause(view: View, key: SlotKey, causes: list[str]) -> str:
+def _described(view: View, key: SlotKey, causes: list[str]) -> UnavailableSlot:
     number, node_id = key
     place = f"task {number}" if number else f"the task of {view.name_of_node(node_id)}"
-    return f"{place} {causes[0] if causes else 'does not run'}"
+    cause = causes[0] if causes else "does not run"
+    return UnavailableSlot(f"{place} {cause}", is_in_backup=cause == _IN_BACKUP)

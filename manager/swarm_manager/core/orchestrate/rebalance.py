@@ -120,7 +120,7 @@ def rebalance_waits_for(view: View, service: Service) -> str:
     if is_bound and (held := held_moves(view, service)):
         why = str(blocked(view, [held[0].task]))
     elif service.HasField("rebalance_asked_at"):
-        why = next(iter(unavailable(view, service).values()), "")
+        why = next((slot.clause for slot in unavailable(view, service).values()), "")
     if not (why and is_bound):
         return why
     name = service.spec.annotations.name

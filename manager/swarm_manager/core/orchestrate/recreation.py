@@ -62,9 +62,9 @@ def recreate_lost_replicas(txn: PlanningTransaction, service: Service, place: Pl
             txn.wake(service.id, due_ns)
             moment = timestamp(readable_ns(due_ns + txn.wall_ahead_ns)).ToDatetime()
             outlook = f"Is due to start empty on another node at {moment:%Y-%m-%d %H:%M} UTC"
-            replica.report(f"{outlook}, but could not now. {obstacle}" if obstacle else f"{outlook}.")
+            replica.report(f"{outlook}, but could not now." if obstacle else f"{outlook}.", obstacle)
         elif obstacle:
-            replica.report(f"Cannot start empty on another node yet. {obstacle}")
+            replica.report("Cannot start empty on another node yet.", obstacle)
         elif not _answer_roll_call(txn, _ready(txn, service), due_ns):
             replica.report("Starts empty on another node when the other replicas have confirmed that they run.")
         else:
@@ -117,10 +117,10 @@ class _Replica:
             txn.put(VOLUME.number, changed)
         return place(txn, [txn.tasks[self.task.id]])
 
-    def report(self, outlook: str) -> None:
-        """Put a sentence before the reason that this plan's scheduler has given."""
+    def report(self, outlook: str, obstacle: str = "") -> None:
+        """Put these sentences before the reason that this plan's scheduler has given, which may be the obstacle."""
         status = self.task.status
-        reason = outlook if outlook.endswith(status.err) else f"{outlook} {status.err}"
+        reason = " ".join(filter(None, dict.fromkeys((outlook, obstacle, status.err))))
         # A wait for data fails a deploy at once, and tells the operator that data are lost.
         waiting_for = TaskStatus.WAITING_FOR_NODE if self._has_sources() else status.waiting_for
         self._txn.set_waiting(self.task, waiting_for, reason)

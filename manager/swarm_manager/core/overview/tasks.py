@@ -141,8 +141,8 @@ class TaskJudge:
             return None
         if status.waiting_for == TaskStatus.WAITING_FOR_DATA:
             return Trouble(Cause.DATA_LOST, task, sentence(status.err))
-        if status.err == self._disconnect_waits.awaited_silence(task):  # planned, and it ends by itself
-            return None
+        if status.waiting_for == TaskStatus.WAITING_FOR_NODE and self._disconnect_waits.awaited_silence(task):
+            return None  # the wait is planned, and it ends by itself
         if status.waiting_for in _WAITS and self._has_passed(ns(task.meta.created_at) + _PATIENCE_NS):
             meanwhile = "" if outgoing_task(self._view, task) is None else " The old task runs on."
             return Trouble(_WAITS[status.waiting_for], task, sentence(status.err) + meanwhile)

@@ -25,7 +25,7 @@ from swarm_manager.core.state.times import ns
 
 M = TypeVar("M", bound=Message)
 
-#: The author of a spec that an automatic rollback restored.
+#: The author of a spec that an automatic rollback restored. It is a stored name, so it is never reworded.
 AUTOMATIC_ROLLBACK = "automatic rollback"
 _ROUTER_IMAGE = re.compile(r"(^|/)(traefik|caddy-docker-proxy|nginx-proxy)([:@]|$)")
 _PROTOCOLS = {number: label(PortConfig.Protocol, number) for number in PortConfig.Protocol.values()}

@@ -23,13 +23,13 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
+from swarm_manager.core.state.compat import HELD_IN_0_4, is_marked_held
 from swarm_manager.core.state.machine import record_state
 from swarm_manager.core.state.node_names import name_node, note_return
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, readable_ns
 
-#: Marks a held node.  A leader of 0.2 rewrites the message when the node returns, but would never clear a new field.
 HELD = "It fell silent with many others, so its tasks are replaced slowly."
 #: A port that opens later says nothing about how long the program takes to start.
 _LONGEST_START_S = 900
@@ -205,9 +205,21 @@ def node_expected(
     return _update(node, new)
 
 
+def node_held(view: View, node_id: str, now: Timestamp, hold_ns: int) -> list[Change]:
+    """The changes when a node falls silent with many others: it is DOWN, and keeps its tasks for up to `hold_ns`."""
+    has_field = cluster_version(view.cluster) > Release(0, 4)  # a leader of 0.4 would neither read nor clear it
+    node = view.nodes[node_id]
+    new = copy_of(node)
+    _set_state(new, NodeState.NODE_STATE_DOWN, HELD if has_field else HELD_IN_0_4, now)
+    new.status.expected_by.FromNanoseconds(readable_ns(ns(now) + hold_ns))
+    if has_field:
+        new.status.is_held = True
+    return _update(node, new)
+
+
 def is_held(node: Node) -> bool:
     """Whether the node was lost with many others, and its tasks wait for their turn (core/cluster/mass_silence.py)."""
-    is_marked = node.status.HasField("expected_by") and node.status.message == HELD
+    is_marked = node.status.HasField("expected_by") and is_marked_held(node.status)
     return is_marked and node.spec.availability != NODE_AVAILABILITY_DRAIN
 
 
@@ -217,6 +229,7 @@ def _set_state(node: Node, state: NodeState.ValueType, message: str, now: Timest
     node.status.state = state
     node.status.message = message
     node.status.left = False
+    node.status.ClearField("is_held")
     node.status.ClearField("expected_by")
 
 

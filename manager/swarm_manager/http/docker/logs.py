@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from swarm_api.client.log_merge import LogLine, LogMerge, LogOptions
 from swarm_api.containers_pb2 import LogEnd, LogSelection, ReadLogsRequest
+from swarm_api.types_pb2 import ERROR_REASON_LOG_REMOVED, ERROR_REASON_NODE_DOWN
 
 from swarm_manager.errors import RefusedError, UnavailableError
 from swarm_manager.http.docker.call import Call
@@ -14,8 +15,6 @@ from swarm_manager.http.docker.rpcs import CONTAINERS
 
 _TICK_S = 0.5
 _LAST_LINES_NS = 10**9  # how long after `until` lines of before may be under way
-_REMOVED = "was removed, and its log with it."  # for a follower, that is the log's regular end
-_NODE_IS_DOWN = "The node is down"
 
 
 class NodeSilentError(RefusedError):
@@ -42,6 +41,8 @@ async def read_logs(call: Call, selection: LogSelection, options: LogOptions) ->
                 async with asyncio.timeout(_TICK_S):
                     if (answer := await anext(answers, None)) is None:
                         raise UnavailableError("The manager ended the call; try again.")
+                if options.follow and answer.end.reason == ERROR_REASON_LOG_REMOVED:
+                    answer.end.problem = ""  # for a follower, that is the log's regular end
                 merge.take(answer, time.monotonic())
                 if answer.HasField("end"):
                     last_end = answer.end
@@ -49,12 +50,12 @@ async def read_logs(call: Call, selection: LogSelection, options: LogOptions) ->
             lines = merge.release(time.monotonic())
             if lines or (merge.is_live and not merge.is_over):
                 yield lines
-            if selection.tasks and last_end.problem.startswith(_NODE_IS_DOWN):
+            if selection.tasks and last_end.reason == ERROR_REASON_NODE_DOWN:
                 raise NodeSilentError(last_end.problem)
             if merge.is_live and options.until and time.time_ns() > options.until.ToNanoseconds() + _LAST_LINES_NS:
                 return
     if selection.tasks and last_end.problem and last_end.again:
         raise NodeSilentError(last_end.problem)
-    problems = [problem for problem in merge.problems() if not (options.follow and problem.endswith(_REMOVED))]
+    problems = merge.problems()
     if merge.missing and problems:
         raise RefusedError(" ".join(problems))

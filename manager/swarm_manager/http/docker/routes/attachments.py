@@ -8,6 +8,7 @@ from http import HTTPStatus
 import grpc
 from swarm_api.containers_pb2 import AttachRequest, AttachStart, ResizeTerminalRequest, TerminalSize
 from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN
 
 from swarm_manager.errors import ManagerError
 from swarm_manager.http.docker.answers import Response, empty_answer
@@ -82,7 +83,7 @@ async def attach(call: Call) -> Response:
 
 def _lacks_node(container: ClusterContainer, error: StatusError) -> bool:
     if error.code is grpc.StatusCode.FAILED_PRECONDITION:
-        return bool(container.task.status.waiting_for) or f"{container.node_name}, which is down" in str(error)
+        return bool(container.task.status.waiting_for) or error.reason == ERROR_REASON_NODE_DOWN
     return error.code is grpc.StatusCode.UNAVAILABLE
 
 

@@ -1,0 +1,1 @@
+"""Rewording a message changes no decision, and the sentences of release 0.4 still count."""
