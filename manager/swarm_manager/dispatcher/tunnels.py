@@ -20,11 +20,11 @@ import contextlib
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Protocol, TypeVar
 from weakref import WeakValueDictionary
 
 import grpc
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
 from swarm_api.kinds import NODE
 from swarm_api.runtime.cancellation import reraise_if_cancelled
@@ -39,15 +39,22 @@ from swarm_manager.pace import retry_pause_s
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
+M = TypeVar("M", bound=Message)
+T = TypeVar("T")
 DIAL_NODE = "/swarm.v1.Dispatcher/DialNode"
 OPEN_TIMEOUT_S = 8.0  # nodes find a new leader within a second or two
 REDIAL_S = 1.5
+_SILENCE_S = 60.0  # a node that reports progress answers every second
 _OPENING = 16  # tunnels that one node opens at a time
 _POLL_INTERVAL_S = 0.1  # after the leader had no session of the node
 
 #: Has the leader ask a node (first id) to open a tunnel (second id) to this manager.
 #: StatusError: FAILED_PRECONDITION while the node is not connected.
 Dial = Callable[[str, str], Awaitable[object]]
+
+
+class SilentNodeError(UnavailableError):
+    """A node took a call, and then gave no valid answer in time."""
 
 
 @dataclass(eq=False, slots=True)
@@ -113,12 +120,63 @@ async def serialized(first: Message, others: AsyncIterator[Message] | None = Non
             yield request.SerializeToString()
 
 
+async def next_answer(answers: AsyncIterator[T]) -> T:
+    """Return the next answer of a call; UnavailableError if it ends without one."""
+    async for answer in answers:
+        return answer
+    raise UnavailableError("The node sent no answer.")
+
+
 async def answer_of(nodes: NodeCalls, node_id: str, method: str, request: Message) -> bytes:
     """A node's answer to an RPC that has one; raises as `NodeCalls.call` does."""
     async with contextlib.aclosing(nodes.call(node_id, method, serialized(request))) as answers:
-        async for answer in answers:
-            return answer
-    raise UnavailableError("The node sent no answer.")
+        return await next_answer(answers)
+
+
+async def ask_node(
+    nodes: NodeCalls, node_id: str, method: str, request: Message, answer: type[M], timeout_s: float | None = None
+) -> M:
+    """Return the parsed `answer_of` a node. Also raises TimeoutError and DecodeError."""
+    async with asyncio.timeout(timeout_s):
+        return answer.FromString(await answer_of(nodes, node_id, method, request))
+
+
+async def parsed(call: AsyncGenerator[bytes], answer: type[M], silence_s: float | None = None) -> AsyncGenerator[M]:
+    """Yield the answers of a call, and close it. Raises DecodeError, and TimeoutError after `silence_s` without one."""
+    async with contextlib.aclosing(call):
+        while True:
+            async with asyncio.timeout(silence_s):
+                if (raw := await anext(call, None)) is None:
+                    return
+            yield answer.FromString(raw)
+
+
+class NodeLine:
+    """Calls to one node for long work, whose errors name it."""
+
+    def __init__(self, view: View, nodes: NodeCalls, node_id: str, silence_s: float = _SILENCE_S) -> None:
+        self.name = view.name_of_node(node_id)
+        self._nodes = nodes
+        self._node_id = node_id
+        self._silence_s = silence_s
+
+    async def ask(self, method: str, request: Message, answer: type[M]) -> M:
+        """Return the first of the `answers`."""
+        async with contextlib.aclosing(self.answers(method, request, answer)) as answers:
+            return await anext(answers)
+
+    async def answers(self, method: str, request: Message, answer: type[M]) -> AsyncGenerator[M]:
+        """Yield answers until the caller has the last. Raise the node's StatusError, or an UnavailableError."""
+        try:
+            call = self._nodes.call(self._node_id, method, serialized(request))
+            async with contextlib.aclosing(parsed(call, answer, self._silence_s)) as answers:
+                while True:
+                    yield await anext(answers)
+        except StatusError as error:
+            said = str(error).replace("--node NODE ", f"--node {self.name} ")  # a worker does not know its node's name
+            raise StatusError(error.code, f"Node {self.name}: {said}", reason=error.reason) from error
+        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
+            raise SilentNodeError(f"Node {self.name} gives no valid answer.") from error
 
 
 def why_lost(view: View, node_id: str) -> ManagerError | None:

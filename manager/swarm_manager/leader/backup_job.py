@@ -37,9 +37,9 @@ from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine, SilentNodeError
 from swarm_manager.errors import ManagerError, UnavailableError
-from swarm_manager.leader.jobs import NodeLine, SilentNodeError, change_series, commit
+from swarm_manager.leader.jobs import change_series, commit
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 from swarm_manager.time_zones import zone_of

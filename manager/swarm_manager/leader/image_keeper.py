@@ -23,7 +23,7 @@ from swarm_manager.core.cluster import image_copies as copies
 from swarm_manager.core.cluster.image_copies import Shortage
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import TooOldError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
 from swarm_manager.leader.image_storer import ImageStorer
@@ -187,7 +187,7 @@ class ImageKeeper:
     async def _list(self, node_id: str) -> None:
         try:
             async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
-                listed = NodeImages.FromString(await answer_of(self._nodes, node_id, "ListImages", ListImagesRequest()))
+                listed = await ask_node(self._nodes, node_id, "ListImages", ListImagesRequest(), NodeImages)
         except sources.NODE_ERRORS:
             self._review(node_id)
             return

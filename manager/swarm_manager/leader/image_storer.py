@@ -22,10 +22,10 @@ from swarm_manager.core.cluster.image_copies import Listings, all_needs
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine
 from swarm_manager.errors import RefusedError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
-from swarm_manager.leader.jobs import Jobs, NodeLine, commit
+from swarm_manager.leader.jobs import Jobs, commit
 from swarm_manager.pace import until_next
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.change_sets import ChangeSetBuilder

@@ -39,10 +39,10 @@ from swarm_manager.core.orchestrate.disconnects import holds_up_restore
 from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine, SilentNodeError
 from swarm_manager.errors import ManagerError, NotLeaderError, OutcomeUnknownError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
-from swarm_manager.leader.jobs import NodeLine, SilentNodeError, change_series, commit
+from swarm_manager.leader.jobs import change_series, commit
 from swarm_manager.relay.mount_survey import data_on_node
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder

@@ -23,9 +23,9 @@ from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.derived import are_same
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine
 from swarm_manager.errors import ManagerError
-from swarm_manager.leader.jobs import NodeLine, commit
+from swarm_manager.leader.jobs import commit
 from swarm_manager.pace import until_next
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder

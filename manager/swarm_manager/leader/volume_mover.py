@@ -39,10 +39,10 @@ from swarm_manager.core.orchestrate.volume_moves import (
 )
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.leader.data_finder import identify
-from swarm_manager.leader.jobs import Job, Jobs, NodeLine, commit
+from swarm_manager.leader.jobs import Job, Jobs, commit
 from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError

@@ -25,9 +25,8 @@ from swarm_manager.core.orchestrate.volume_removal import (
     successor,
 )
 from swarm_manager.core.state.objects import copy_of, is_live
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine
 from swarm_manager.errors import ManagerError, UnavailableError
-from swarm_manager.leader.jobs import NodeLine
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 

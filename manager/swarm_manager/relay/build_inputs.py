@@ -13,7 +13,7 @@ from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
@@ -49,7 +49,7 @@ async def version_of(nodes: NodeCalls, start: BuildStart, builder: Node, base: s
     request.sources.sources.extend(source for source in start.registries if source.host == parse_image(base).registry)
     with suppress(*sources.NODE_ERRORS):
         async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
-            return ResolveImageResponse.FromString(await answer_of(nodes, builder.id, "ResolveImage", request)).digest
+            return (await ask_node(nodes, builder.id, "ResolveImage", request, ResolveImageResponse)).digest
     return ""
 
 

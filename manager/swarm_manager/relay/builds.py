@@ -49,7 +49,7 @@ from swarm_manager.core.access.registries import is_labelled_builder, login_of, 
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError, UnavailableError
 from swarm_manager.relay import buildkit_calls as buildkit
 from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of
@@ -137,8 +137,7 @@ class BuildRpcs:
                 sent = serialized(CallBuildKitRequest(start=start), buildkit.only_request(prune))
                 try:
                     # Not by `_relay`: the end of its first call would end those to the other nodes.
-                    async for raw in self._nodes.call(node.id, "CallBuildKit", sent):
-                        answer = CallBuildKitResponse.FromString(raw)
+                    async for answer in parsed(self._nodes.call(node.id, "CallBuildKit", sent), CallBuildKitResponse):
                         answer.ClearField("tags")
                         answers.append(answer)
                 except (UnavailableError, StatusError) as error:
@@ -192,10 +191,10 @@ class BuildRpcs:
         self, node: Node, start: BuildKitCall, requests: AsyncIterator[CallBuildKitRequest]
     ) -> AsyncGenerator[CallBuildKitResponse, None]:
         sent = serialized(CallBuildKitRequest(start=start), requests)
+        call = self._nodes.call(node.id, "CallBuildKit", sent, open_stream().over)
         try:
-            async with aclosing(self._nodes.call(node.id, "CallBuildKit", sent, open_stream().over)) as answers:
-                async for raw in answers:
-                    answer = CallBuildKitResponse.FromString(raw)
+            async with aclosing(parsed(call, CallBuildKitResponse)) as answers:
+                async for answer in answers:
                     answer.ClearField("tags")  # a node must not choose what other nodes call its image
                     yield answer
         except StatusError as error:

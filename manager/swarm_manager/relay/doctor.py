@@ -56,8 +56,8 @@ from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.port_ledger import vxlan_port
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
-from swarm_manager.errors import BadRequestError, ManagerError, RefusedError, UnavailableError
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, next_answer, parsed, serialized
+from swarm_manager.errors import BadRequestError, ManagerError, RefusedError
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.status import StatusError
@@ -155,11 +155,12 @@ class DoctorRpcs:
             yield await second.get()
 
         asked_s = time.time()
-        async with calls.call(node.id, "Examine", ExamineRequest(), later()) as answers:
-            ahead_s = clock_ahead_s(asked_s, (await _next(answers)).now, time.time())
+        call = calls.call(node.id, "Examine", serialized(ExamineRequest(), later()))
+        async with contextlib.aclosing(parsed(call, ExamineResponse)) as answers:
+            ahead_s = clock_ahead_s(asked_s, (await next_answer(answers)).now, time.time())
             probers = await asyncio.gather(*(self._probe(other, node, facts) for other in others))
             second.put_nowait(ExamineRequest(cluster=facts, clock_ahead_s=ahead_s, probers=filter(None, probers)))
-            found = list((await _next(answers)).checks)
+            found = list((await next_answer(answers)).checks)
         if silent := [node_name(other) for other, prober in zip(others, probers, strict=True) if prober is None]:
             finding = f"No probes were sent from {', '.join(silent)}: check there first."
             found.append(Check(subject=Check.SUBJECT_REACHABLE, result=Check.RESULT_WARNING, finding=finding))
@@ -186,8 +187,7 @@ class DoctorRpcs:
 
     async def _send(self, node_id: str, probes: SendProbesRequest) -> SendProbesResponse | None:
         try:
-            async with asyncio.timeout(_PROBE_TIMEOUT_S):
-                return SendProbesResponse.FromString(await answer_of(self._nodes, node_id, "SendProbes", probes))
+            return await ask_node(self._nodes, node_id, "SendProbes", probes, SendProbesResponse, _PROBE_TIMEOUT_S)
         except _NO_ANSWER as error:
             log.info("a node sent no probes", node_id=node_id, reason=str(error) or "no answer in time")
             return None
@@ -250,12 +250,6 @@ def _from_state(node: Node, known: list[Problem]) -> Iterator[Check]:
             subject = Check.SUBJECT_CERTIFICATE if problem.kind == "certificate" else Check.SUBJECT_NODE
             result = Check.RESULT_FAILURE if problem.kind == "network" else Check.RESULT_WARNING
             yield Check(subject=subject, result=result, finding=problem.text)
-
-
-async def _next(answers: AsyncIterator[bytes]) -> ExamineResponse:
-    async for answer in answers:
-        return ExamineResponse.FromString(answer)
-    raise UnavailableError("The node sent no answer.")
 
 
 def _unicast(text: str) -> str:

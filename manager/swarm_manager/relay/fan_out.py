@@ -2,12 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import aclosing
 from typing import Generic, TypeVar, TypeVarTuple
 
-from google.protobuf.message import Message
-
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls, why_lost
 from swarm_manager.store.interface import Store
 
 T = TypeVar("T")
@@ -36,12 +33,12 @@ class FanOut(Generic[T]):
         task.add_done_callback(self._tasks.discard)
 
     def call(
-        self, node_id: str, method: str, first: Message, others: AsyncIterator[Message] | None = None
-    ) -> "aclosing[AsyncGenerator[bytes]]":
-        """A node's answers to these requests.  Raises as `NodeCalls.call` does; at once for a node that is down."""
+        self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
+    ) -> AsyncGenerator[bytes]:
+        """Call a node (`NodeCalls`), but raise at once for one that is down."""
         if reason := why_lost(self._store.snapshot, node_id):
             raise reason
-        return aclosing(self._nodes.call(node_id, method, serialized(first, others)))
+        return self._nodes.call(node_id, method, requests, over)
 
     async def send(self, answer: T) -> None:
         """Pass on an answer, as soon as the caller has taken the one before."""

@@ -22,7 +22,7 @@ from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.orchestrate.missing_images import has_run_with
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import sentence
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.registries import trusted_node, working_nodes
@@ -171,9 +171,8 @@ class ImageFacts:
     async def _ask_registry(self, request: ResolveImageRequest, silent: Resolved) -> Resolved:
         try:
             node = trusted_node(self._store.snapshot, self._store.raft.node_id)
-            async with asyncio.timeout(_PLATFORMS_TIMEOUT_S if request.needs_platforms else _REGISTRY_TIMEOUT_S):
-                answer = await answer_of(self._nodes, node.id, "ResolveImage", request)
-            found = ResolveImageResponse.FromString(answer)
+            timeout_s = _PLATFORMS_TIMEOUT_S if request.needs_platforms else _REGISTRY_TIMEOUT_S
+            found = await ask_node(self._nodes, node.id, "ResolveImage", request, ResolveImageResponse, timeout_s)
         except TimeoutError:
             return silent
         except sources.NODE_ERRORS as error:

@@ -25,7 +25,7 @@ from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Platform
 from swarm_manager.control.backup_repositories import node_repository
 from swarm_manager.core.cluster.stored_images import repository_of, stored_for
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, parsed, serialized
 from swarm_manager.errors import ManagerError, UnavailableError
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
@@ -99,7 +99,7 @@ async def survey(
     async def ask(node_id: str) -> None:
         with suppress(*NODE_ERRORS):
             async with turns, asyncio.timeout(ANSWER_TIMEOUT_S):
-                found = ImageOnNode.FromString(await answer_of(nodes, node_id, "LookUpImage", ImageOnNode(name=name)))
+                found = await ask_node(nodes, node_id, "LookUpImage", ImageOnNode(name=name), ImageOnNode)
             claims[node_id] = found.id if is_digest(found.id) else ""
             if pullers is not None and found.is_pulled:
                 pullers.add(node_id)
@@ -194,9 +194,9 @@ async def offers(
 
     async def offer(node_id: str) -> TransferSource | None:
         with suppress(*NODE_ERRORS):
-            answers = await calls.enter_async_context(aclosing(nodes.call(node_id, "OfferImage", serialized(request))))
-            async with asyncio.timeout(ANSWER_TIMEOUT_S):
-                return located(view, node_id, TransferSource.FromString(await anext(answers, b"")))
+            call = parsed(nodes.call(node_id, "OfferImage", serialized(request)), TransferSource, ANSWER_TIMEOUT_S)
+            answers = await calls.enter_async_context(aclosing(call))
+            return located(view, node_id, await anext(answers, TransferSource()))
         return None
 
     async with AsyncExitStack() as calls:
@@ -222,8 +222,7 @@ async def from_targets(view: View, nodes: NodeCalls, reader: str, name: str) -> 
         request = ImageSnapshotRequest(name=spare_name(name), id=image.id, snapshot_id=image.snapshot_id)
         request.repository.CopyFrom(node_repository(target, repository_of(name)))
         try:
-            async with asyncio.timeout(TARGET_TIMEOUT_S):
-                await answer_of(nodes, reader, "RestoreImage", request)
+            await ask_node(nodes, reader, "RestoreImage", request, ImageOnNode, TARGET_TIMEOUT_S)
         except NODE_ERRORS as error:
             why = (str(error) or NO_ANSWER).rstrip(".")
             failure = FindImageResponse(summary=f"getting it from the backup target {name_of(target)} failed: {why}")

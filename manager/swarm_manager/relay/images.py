@@ -58,7 +58,7 @@ from swarm_manager.core.backups.loaders import loading_specs
 from swarm_manager.core.orchestrate.volume_moves import arriving_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, ask_node, next_answer, parsed, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
@@ -111,12 +111,8 @@ class ImageRpcs:
         async def ask(node_id: str) -> None:
             answer = NodeImages(node_id=node_id, node=view.name_of_node(node_id))
             try:
-                async with (
-                    turns,
-                    asyncio.timeout(sources.ANSWER_TIMEOUT_S),
-                    parts.call(node_id, "ListImages", request) as answers,
-                ):
-                    said = NodeImages.FromString(await anext(answers, b""))
+                async with turns:
+                    said = await ask_node(parts, node_id, "ListImages", request, NodeImages, sources.ANSWER_TIMEOUT_S)
             except sources.NODE_ERRORS as error:
                 answer.problem = str(error) or sources.NO_ANSWER
             else:
@@ -158,9 +154,7 @@ class ImageRpcs:
         node = _upload_node(await self._store.catch_up())
         relayed = self._nodes.call(node.id, "ImportImage", serialized(first, requests))
         async with self._audit.recorded(node, verb="load image into", program="imported files"), aclosing(relayed):
-            async for answer in relayed:
-                return answer
-            raise UnavailableError("The node sent no answer.")
+            return await next_answer(relayed)
 
     async def MeasureStorage(self, request: MeasureStorageRequest) -> AsyncIterator[NodeStorage]:
         """Yield what takes room in each node's engine."""
@@ -263,13 +257,12 @@ class ImageRpcs:
     async def RemoveImage(self, request: RemoveImageRequest) -> bytes:
         """Remove an image from a node, unless a service has it: it may be the last copy."""
         async with self._recorded_node(request.image, "remove image from") as node:
-            name = request.image.name
             try:
                 async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
-                    listed = await answer_of(self._nodes, node.id, "ListImages", ListImagesRequest())
+                    listed = await ask_node(self._nodes, node.id, "ListImages", ListImagesRequest(), NodeImages)
             except TimeoutError:
                 raise UnavailableError(f"Node {shown_name(node)} did not list its images in time; try again.") from None
-            refuse_in_use(self._store.snapshot, [name], NodeImages.FromString(listed).images)
+            refuse_in_use(self._store.snapshot, [request.image.name], listed.images)
             return await answer_of(self._nodes, node.id, "RemoveImage", request)
 
     async def RemoveImages(self, request: RemoveImagesRequest) -> AsyncIterator[ImageRemoval]:
@@ -378,11 +371,12 @@ async def _fetch(parts: FanOut[ImageProgress], node_id: str, node: str, request:
     """Have a node fetch an image, and pass on its progress. Progress is unverified, so it extends no timeout."""
     clock, shown_at = asyncio.get_running_loop().time, -inf
     try:
-        async with asyncio.timeout(FETCH_TIMEOUT_S), parts.call(node_id, "FetchImage", request) as answers:
+        call = parts.call(node_id, "FetchImage", serialized(request))
+        async with asyncio.timeout(FETCH_TIMEOUT_S), aclosing(parsed(call, ImageProgress)) as answers:
             async for answer in answers:
                 if clock() - shown_at >= _MIN_PROGRESS_INTERVAL_S:
-                    shown_at, text = clock(), ImageProgress.FromString(answer).text
-                    await parts.send(ImageProgress(node=node, text=text[:MAX_PROBLEM_LENGTH]))
+                    shown_at = clock()
+                    await parts.send(ImageProgress(node=node, text=answer.text[:MAX_PROBLEM_LENGTH]))
     except TimeoutError:
         raise UnavailableError(f"It took more than {FETCH_TIMEOUT_S / 60:g} minutes.") from None
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import ssl
-from contextlib import aclosing
 
 from google.protobuf.message import DecodeError
 from swarm_api.log_drain_pb2 import (
@@ -23,7 +22,7 @@ from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.bounds import shorten_texts
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, why_lost
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -93,11 +92,9 @@ class LogDrainRpcs(ServicerBase):
             return NodeLogDrain(state="idle", reason="A rehearsal sends no logs.")
         if reason := why_lost(view, node_id):
             raise reason
-        answers = self._nodes.call(node_id, "ReadLogDrain", serialized(GetLogDrainRequest()))
         try:
-            async with asyncio.timeout(_ANSWER_S), aclosing(answers):
-                return NodeLogDrain.FromString(await anext(answers))
-        except (TimeoutError, StopAsyncIteration, DecodeError):
+            return await ask_node(self._nodes, node_id, "ReadLogDrain", GetLogDrainRequest(), NodeLogDrain, _ANSWER_S)
+        except (TimeoutError, DecodeError):
             raise UnavailableError("It gave no answer.") from None
 
 

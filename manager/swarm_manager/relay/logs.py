@@ -13,6 +13,7 @@ Theory of operation
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 
 import grpc
 from swarm_api.containers_pb2 import (
@@ -30,7 +31,7 @@ from swarm_api.states import is_over
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import BadRequestError, ManagerError, TooOldError
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.first_request import split_first
@@ -158,7 +159,8 @@ class LogCall:
                 raise BadRequestError("it is not among those that were named")
             read.route_ids[:] = self._selection.route_ids
             had_ended = self._selection.has_ended(self._store.snapshot, read.log)
-            async with self._parts.call(source.node_id, self._node_rpc, ReadLogsRequest(read=read)) as chunks:
+            request = serialized(ReadLogsRequest(read=read))
+            async with aclosing(self._parts.call(source.node_id, self._node_rpc, request)) as chunks:
                 async for chunk in chunks:
                     if self._has_requests:
                         await window.acquire()

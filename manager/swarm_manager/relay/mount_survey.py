@@ -36,7 +36,7 @@ from swarm_manager.core.mounts.folder_places import folders_to_place, new_paths
 from swarm_manager.core.mounts.volume_settings import with_new_settings
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, why_lost
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.rpc.authorization import grants
 
@@ -91,9 +91,9 @@ class MountSurveyor:
 
         async def ask(node_id: str) -> None:
             with suppress(ManagerError, DecodeError, TimeoutError):  # the decision allows for nodes that are silent
-                async with asyncio.timeout(ANSWER_TIMEOUT_S):
-                    answer = await answer_of(self._nodes, node_id, "InspectMountSources", question)
-                answers[node_id] = MountSources.FromString(answer)
+                answers[node_id] = await ask_node(
+                    self._nodes, node_id, "InspectMountSources", question, MountSources, ANSWER_TIMEOUT_S
+                )
 
         await asyncio.gather(*map(ask, node_ids))
         return answers
@@ -105,8 +105,7 @@ async def data_on_node(
     """Ask a node what it has under these names; raise UnavailableError if it does not say."""
     request = IdentifyDataRequest(names=sorted(names), cluster_id=view.cluster.id if view.cluster else "")
     try:
-        async with asyncio.timeout(timeout_s):
-            answer = IdentifyDataResponse.FromString(await answer_of(nodes, node_id, "IdentifyData", request))
+        answer = await ask_node(nodes, node_id, "IdentifyData", request, IdentifyDataResponse, timeout_s)
     except (ManagerError, TimeoutError, DecodeError) as error:
         raise UnavailableError(
             f"Node {view.name_of_node(node_id)} does not say which data it has. {error}".strip()

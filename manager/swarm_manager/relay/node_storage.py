@@ -9,7 +9,7 @@ from swarm_api.images_pb2 import MeasureStorageRequest, NodeStorage
 
 from swarm_manager.control.permitted import may_change, sees
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, why_lost
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.rpc.authorization import grants
 
@@ -43,8 +43,8 @@ async def ask_nodes(view: View, nodes: NodeCalls, rpc: str, questions: Mapping[s
         if reason := why_lost(view, node_id):
             return NodeStorage(node_id=node_id, problem=str(reason))
         try:
-            async with turns, asyncio.timeout(_TIMEOUT_S):
-                answer = NodeStorage.FromString(await answer_of(nodes, node_id, rpc, questions[node_id]))
+            async with turns:
+                answer = await ask_node(nodes, node_id, rpc, questions[node_id], NodeStorage, _TIMEOUT_S)
         except sources.NODE_ERRORS as error:
             answer = NodeStorage(problem=str(error)[:MAX_PROBLEM_LENGTH] or sources.NO_ANSWER)
         answer.node_id = node_id

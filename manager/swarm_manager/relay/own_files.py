@@ -13,7 +13,7 @@ from swarm_api.states import is_standalone, is_wanted
 from swarm_manager.core.data.own_files import possible_data
 from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, parsed, serialized
 from swarm_manager.relay.entry import require_entry
 from swarm_manager.relay.image_sources import NODE_ERRORS
 
@@ -49,9 +49,8 @@ async def _own_file(nodes: NodeCalls, view: View, task: Task) -> str:
         require_entry(view, task)
         async with asyncio.timeout(_TIMEOUT_S):
             for path in possible_data(task.spec.container, await _changes(nodes, task))[:_MAX_PATHS]:
-                request = serialized(StatPathRequest(task_id=task.id, path=path))
-                async with aclosing(nodes.call(task.node_id, "StatPath", request)) as answers:
-                    found = PathStat.FromString(await anext(answers, b""))
+                request = StatPathRequest(task_id=task.id, path=path)
+                found = await ask_node(nodes, task.node_id, "StatPath", request, PathStat)
                 if found.is_file and found.size_bytes:
                     return path
     return ""
@@ -59,10 +58,10 @@ async def _own_file(nodes: NodeCalls, view: View, task: Task) -> str:
 
 async def _changes(nodes: NodeCalls, task: Task) -> list[FileChanges.Change]:
     changes: list[FileChanges.Change] = []
-    request = serialized(ListFileChangesRequest(task_id=task.id))
-    async with aclosing(nodes.call(task.node_id, "ListFileChanges", request)) as answers:
+    call = nodes.call(task.node_id, "ListFileChanges", serialized(ListFileChangesRequest(task_id=task.id)))
+    async with aclosing(parsed(call, FileChanges)) as answers:
         async for answer in answers:
-            changes.extend(FileChanges.FromString(answer).changes)
+            changes.extend(answer.changes)
             if len(changes) >= _MAX_CHANGES:
                 break
     return changes

@@ -19,7 +19,7 @@ from swarm_api.usage_points import Point, RequestPoint
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.cluster.usage_sum import UsageSum
 from swarm_manager.dispatcher.sessions import Sessions
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized, why_lost
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, sentence
 from swarm_manager.pace import until_next
 from swarm_manager.relay.usage_subject import Subject, subject_of
@@ -132,10 +132,11 @@ class _HistoryCall:
         if reason := why_lost(self._store.snapshot, node_id):
             raise reason
         request = serialized(FollowReadingsRequest(ids=self._ids, of_routes=bool(self._request.route)))
-        async with aclosing(self._nodes.call(node_id, "FollowReadings", request)) as answers:
+        async with aclosing(
+            parsed(self._nodes.call(node_id, "FollowReadings", request), ReadingsPart, _SILENCE_S)
+        ) as answers:
             while True:
-                async with asyncio.timeout(_SILENCE_S):
-                    part = ReadingsPart.FromString(await anext(answers))
+                part = await anext(answers)
                 self._sum.add(node_id, part, time.time())
                 self._problems.pop(node_id, None)
                 self._has_news.set()

@@ -6,6 +6,7 @@ is left out here.
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing
 
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.containers_pb2 import NodeUsage, WatchUsageRequest
@@ -20,7 +21,7 @@ from swarm_manager.control.permitted import sees
 from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
-from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.targets import tasks_of
@@ -94,9 +95,10 @@ class UsageCall:
     async def _ask(self, node_id: str) -> None:
         try:
             await self._pass_on(node_id)
-        except ManagerError as error:
+        except (ManagerError, TimeoutError) as error:
             name = self._store.snapshot.name_of_node(node_id)
-            await self._parts.send(NodeUsage(node_id=node_id, node=name, problem=sentence(str(error))))
+            why = str(error) or f"It has not answered for {self._period_s + ANSWER_S:.0f} s."
+            await self._parts.send(NodeUsage(node_id=node_id, node=name, problem=sentence(why)))
         if self._period_s:
             await asyncio.sleep(RETRY_S)
             self._asked.remove(node_id)
@@ -105,9 +107,9 @@ class UsageCall:
         period = Duration()
         period.FromNanoseconds(int(self._period_s * SECOND_NS))
         request = WatchUsageRequest(period=period if self._period_s else None)
-        async with self._parts.call(node_id, method(), request) as answers:
-            while True:
-                answer = await self._next(answers)
+        call = self._parts.call(node_id, method(), serialized(request))
+        async with aclosing(parsed(call, NodeUsage, self._period_s + ANSWER_S)) as answers:
+            async for answer in answers:
                 view = self._store.snapshot
                 found = [one for one in answer.containers if self._selection.has(view, node_id, one.task_id)]
                 shown = NodeUsage(node_id=node_id, node=view.name_of_node(node_id), containers=found)
@@ -116,15 +118,7 @@ class UsageCall:
                 await self._parts.send(shown)
                 if not self._period_s:
                     return
-
-    async def _next(self, answers: AsyncGenerator[bytes, None]) -> NodeUsage:
-        try:
-            async with asyncio.timeout(self._period_s + ANSWER_S):
-                return NodeUsage.FromString(await anext(answers))
-        except TimeoutError:
-            raise UnavailableError(f"It has not answered for {self._period_s + ANSWER_S:.0f} s.") from None
-        except StopAsyncIteration:
-            raise UnavailableError("It sends no more.") from None
+        raise UnavailableError("It sends no more.")
 
 
 def _is_known(view: View, name: str) -> bool:

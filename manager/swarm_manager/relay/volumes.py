@@ -26,7 +26,7 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, vi
 from swarm_manager.control.volume_checks import node_with_data, refuse_used_volume
 from swarm_manager.control.volume_restores import RestorePlace, record_restore, restore_place, volume_to_restore
 from swarm_manager.control.writes import write
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, serialized
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.relay.backup_files import plan_reading
 from swarm_manager.relay.fan_out import FanOut
@@ -136,11 +136,9 @@ async def _measure(parts: FanOut[VolumeSize], node_id: str, names: list[str]) ->
     for name in names:
         size = VolumeSize(volume=name, node_id=node_id)
         try:
-            async with (
-                asyncio.timeout_at(deadline),
-                parts.call(node_id, "MeasureVolume", VolumeCopy(volume=name)) as answers,
-            ):
-                size.size_bytes = VolumeCopy.FromString(await anext(answers, b"")).size_bytes
+            async with asyncio.timeout_at(deadline):
+                measured = await ask_node(parts, node_id, "MeasureVolume", VolumeCopy(volume=name), VolumeCopy)
+            size.size_bytes = measured.size_bytes
         except (ManagerError, DecodeError, TimeoutError) as error:
             size.error = str(error) or "The node did not count it in time."
         await parts.send(size)

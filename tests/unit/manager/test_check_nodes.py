@@ -34,7 +34,9 @@ class Nodes:
         self.probes: list[tuple[str, str, str]] = []
         self.silent = self.garbled = ""
 
-    async def call(self, node_id: str, method: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
+    async def call(
+        self, node_id: str, method: str, requests: AsyncIterator[bytes], *_: object
+    ) -> AsyncGenerator[bytes]:
         if node_id == self.silent:
             raise UnavailableError("It does not answer.")
         async for raw in requests:

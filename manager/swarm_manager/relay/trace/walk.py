@@ -4,7 +4,6 @@ The source's node probes all endpoints in one call.  Only the paths to a few are
 other: to those that failed, or else to one that works.  So a trace costs the same in a cluster of any size.
 """
 
-import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from ipaddress import ip_address
@@ -29,7 +28,7 @@ from swarm_api.trace_pb2 import (
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import BadRequestError, ManagerError, UnavailableError
 from swarm_manager.relay.trace import steps
 from swarm_manager.relay.trace.path import Path
@@ -166,7 +165,6 @@ class Trace:
     async def _ask(self, task: Task, rpc: str, request: Message, answer_type: type[M]) -> M:
         """The answer of a task's node to an RPC of NetworkProbes."""
         try:
-            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-                return answer_type.FromString(await answer_of(self._nodes, task.node_id, rpc, request))
+            return await ask_node(self._nodes, task.node_id, rpc, request, answer_type, _ANSWER_TIMEOUT_S)
         except TimeoutError:
             raise UnavailableError(f"Node {self._scope.node(task)} did not answer in time.") from None
