@@ -305,7 +305,7 @@ class RestoreVolumeRequest(_message.Message):
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
-    """this and all but the chunk: in the first request, which has no chunk"""
+    """this and all but the chunk: in the first request"""
     node: _builtins.str
     """needed if several nodes have data"""
     replace: _builtins.bool

@@ -62,6 +62,7 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, ask_node, nex
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.image_removal import preview_removals, refuse_in_use, remove_images
 from swarm_manager.relay.node_storage import ask_nodes, permitted_measurements
 from swarm_manager.relay.use_audit import Record, UseAudit
@@ -150,7 +151,7 @@ class ImageRpcs:
 
     async def ImportImage(self, requests: AsyncIterator[ImportImageRequest]) -> bytes:
         """Have a node make an image of an archive of files."""
-        first = await anext(requests, ImportImageRequest())
+        first, requests = await split_first(requests, "data", "is_last")
         node = _upload_node(await self._store.catch_up())
         relayed = self._nodes.call(node.id, "ImportImage", serialized(first, requests))
         async with self._audit.recorded(node, verb="load image into", program="imported files"), aclosing(relayed):
@@ -158,6 +159,8 @@ class ImageRpcs:
 
     async def MeasureStorage(self, request: MeasureStorageRequest) -> AsyncIterator[NodeStorage]:
         """Yield what takes room in each node's engine."""
+        if not request.ListFields():
+            yield NodeStorage(warning="Nothing was measured; set images, build_cache or task_ids.")
         view = await self._store.catch_up()
         for answer in await ask_nodes(view, self._nodes, "MeasureStorage", permitted_measurements(view, request)):
             yield answer
@@ -169,6 +172,8 @@ class ImageRpcs:
         async with self._audit.recorded(*nodes, verb="prune build cache of"):
             answers = await ask_nodes(view, self._nodes, "PruneBuildCache", {node.id: request for node in nodes})
         for answer in answers:
+            if not request.record_ids:
+                answer.warning = "Nothing was deleted; set record_ids to records that MeasureStorage lists."
             yield answer
 
     async def _holder(self, given: str) -> tuple[Node, str]:
@@ -196,7 +201,7 @@ class ImageRpcs:
 
     async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:
         """Put an image into a node's engine."""
-        first = await anext(requests, UploadImageRequest())
+        first, requests = await split_first(requests, "data")
         view = await self._store.catch_up()
         require_runnable(first.image.name, platforms_in(first.manifest.config), view.nodes.values())
         first.image.node_id = first.image.node_id or _upload_node(view).id

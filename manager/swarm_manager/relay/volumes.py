@@ -30,6 +30,7 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, serialized
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.relay.backup_files import plan_reading
 from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.service import Ask
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.open_streams import open_stream
@@ -95,7 +96,7 @@ class VolumeDataRpcs:
 
     async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
         """Give a node the files of a volume, and only then record that it has them."""
-        first = await anext(requests, RestoreVolumeRequest())
+        first, requests = await split_first(requests, "chunk")
         view = await self._store.catch_up()
         volume = volume_to_restore(view, first.volume)
         self._require_throughout("update", name_of(volume))
