@@ -60,7 +60,10 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
                 return await self._door.handle(*await self._call(context, rule, requests))
             except StatusError as error:
                 _end(context, error)
-                return b""
+                code = error.code
+            if not rule.request_streams:
+                await _send_only_status(context, code)
+            return b""
 
         async def stream(requests: Any, context: Any) -> AsyncIterator[bytes]:
             try:
@@ -91,14 +94,24 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
 
 
 def _end(context: Any, status: StatusError) -> None:
-    """Have the call end with this status when its handler returns.
-
-    `context.abort` would keep the call, with its request, forever: it stores an exception that refers to the call.
-    """
+    """Have the call end with this status when its handler returns."""
     context.set_code(status.code)
     context.set_details(str(status))
     if status.trailing:
         context.set_trailing_metadata(tuple(grpc_trailing(status)))
+
+
+async def _send_only_status(context: Any, code: grpc.StatusCode) -> None:
+    """Send the status that `_end` has set. Call it outside of any `except` block.
+
+    When a handler of one answer returns, gRPC sends headers and an empty message before the status, and no client's
+    retry policy repeats such a call.  Only `abort` sends the status alone.  It stores its exception in the call, so a
+    traceback or a cause would make a reference cycle that keeps the call in memory.
+    """
+    try:
+        await context.abort(code)
+    except grpc.aio.BaseError as aborted:  # also when the client has gone
+        aborted.__traceback__ = None
 
 
 async def _only(context: Any) -> bytes:

@@ -218,6 +218,21 @@ async def test_no_request_is_kept(client: grpc.aio.Channel, servicer: Servicer) 
     assert [len(part) for part in held if sizes[0] <= len(part) < sizes[0] + 100] == []
 
 
+async def test_refused_calls_are_freed_without_garbage_collection(client: grpc.aio.Channel) -> None:
+    def kept() -> int:
+        return sum(type(one) is grpc.aio.AbortError for one in gc.get_objects())
+
+    gc.disable()
+    try:
+        before = kept()
+        for _ in range(40):
+            with pytest.raises(grpc.aio.AioRpcError):
+                await client.unary_unary(ASK.path)(b"\xff")
+        assert kept() - before < 20  # gRPC's server refers to its latest few calls
+    finally:
+        gc.enable()
+
+
 async def test_guests_who_send_nothing_hold_up_no_one_for_long(
     client: grpc.aio.Channel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
