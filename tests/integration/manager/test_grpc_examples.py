@@ -146,5 +146,5 @@ def test_a_watch_and_a_deploy_outlast_a_power_loss_and_a_watch_lists_what_is_for
 def test_a_manager_permits_pings_on_an_idle_channel_and_refuses_in_a_way_that_grpc_retries(manager):
     command = ["node", Path(__file__).with_name("http2_probe.mjs"), deployer_folder(manager), manager.address]
     probed = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    # gRPC retries a call only if its status comes with the first headers.
-    assert probed.stdout.splitlines() == ["GetService 7", "Watch 11"], probed.stderr
+    # gRPC retries a call only if its status comes with the first headers. These are NOT_FOUND and OUT_OF_RANGE.
+    assert probed.stdout.splitlines() == ["GetService 5", "Watch 11"], probed.stderr
