@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from urllib.parse import quote
 
 import grpc
-from google.protobuf.any_pb2 import Any
 from swarm_api.client.error_detail import ERROR_DETAIL, detail_in
 from swarm_api.security.join_token import IdentityError
 from swarm_api.streams.payloads import carrying
@@ -18,6 +17,7 @@ from swarm_manager.ca.pki import PkiError
 
 _MAX_STATUS_BYTES = 7000  # gRPC's clients may drop a status whose metadata exceed 8 KiB
 _STANDARD_DETAILS = "grpc-status-details-bin"
+_DETAIL_TYPE_URL = f"type.googleapis.com/{ErrorDetail.DESCRIPTOR.full_name}".encode()
 #: The first match along an exception's classes wins, so a subclass may differ from its parent.
 _CODES: dict[type[Exception], grpc.StatusCode] = {
     errors.BadRequestError: grpc.StatusCode.INVALID_ARGUMENT,
@@ -88,10 +88,9 @@ def _standard_status(code: grpc.StatusCode, text: str, detail: ErrorDetail) -> b
 
     It has to repeat the code and the whole text: Go takes them from here, and Python checks that they are the same.
     """
-    packed = Any()
-    packed.Pack(detail)
+    as_any = carrying(1, _DETAIL_TYPE_URL) + carrying(2, detail.SerializeToString())
     code_field = bytes((1 << 3, code.value[0]))  # field 1, a number below 128
-    return code_field + carrying(2, text.encode()) + carrying(3, packed.SerializeToString())
+    return code_field + carrying(2, text.encode()) + carrying(3, as_any)
 
 
 def _fits(text: str, trailing: Iterable[tuple[str, str | bytes]]) -> bool:
