@@ -84,7 +84,7 @@ def restart(
 
 def _warn_of_edited_files(project: ProjectChoice, stack: str, services: Sequence[str]) -> None:
     """Under docker compose, a restart is the way to apply them."""
-    from swarm_api.project.edited_files import services_with_edited_files
+    from swarm_api.project._edited_files import services_with_edited_files
 
     with suppress(ComposeError, ClientError):  # a restart needs neither the files nor the right to deploy
         edited = services_with_edited_files(current().client, project.load(services), stack)
