@@ -113,6 +113,8 @@ class Node:
                 answer = json.loads(json.dumps(self.containers))
                 if self.after_listing:
                     self.after_listing.pop(0)()
+            case ["containers", _, "json"] if not self.containers:
+                return web.Response(status=404)
             case ["volumes", "create"]:
                 body = await request.json()
                 self.create(body["Name"], Labels=body["Labels"])
