@@ -13,6 +13,7 @@ from tests.ports import free_port
 class Relay(socketserver.ThreadingTCPServer):
     """Carries connections from `address` to a manager while it is on."""
 
+    allow_reuse_address = True
     daemon_threads = True
 
     def __init__(self, target: str, *, is_on: bool = True) -> None:
