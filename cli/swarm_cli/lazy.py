@@ -19,7 +19,7 @@ class Entry:
 
 
 class PartlyLazyGroup(click.Group):
-    """A group that has, beside the commands added to it, those in `targets`: `module:attribute` by name."""
+    """A group that has the commands added to it, and those in `targets`: `module:attribute` by name."""
 
     def __init__(self, *args: object, targets: Mapping[str, str], **kwargs: object) -> None:
         super().__init__(*args, **kwargs)  # type: ignore[arg-type]  # passed through

@@ -24,10 +24,10 @@ async def test_only_a_lost_node_lets_a_refused_attach_wait(api, nodes, reason, s
 
 
 @pytest.mark.parametrize(
-    ("reason", "is_told"),
+    ("reason", "is_reported"),
     [(ERROR_REASON_LOG_REMOVED, False), (ERROR_REASON_NODE_DOWN, True), (ERROR_REASON_UNSPECIFIED, True)],
 )
-async def test_only_a_removal_is_the_regular_end_of_a_followed_log(api, nodes, reason, is_told):
+async def test_only_a_removal_is_the_regular_end_of_a_followed_log(api, nodes, reason, is_reported):
     task = await nodes.started()
 
     async def read_logs(requests):
@@ -42,4 +42,4 @@ async def test_only_a_removal_is_the_regular_end_of_a_followed_log(api, nodes, r
     api.handlers["/swarm.v1.Containers/ReadLogs"] = read_logs
     log = await api.ok("GET", "/containers/a/logs", stdout="1", stderr="1", follow="1")
     assert b"evidence" in log
-    assert (REWORDED.encode() in log) == is_told
+    assert (REWORDED.encode() in log) == is_reported
