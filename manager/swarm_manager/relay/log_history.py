@@ -5,12 +5,12 @@ be gone, so roles apply to the service's name that was stored with each.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NoReturn
 
 from swarm_api.containers_pb2 import LogSelection, LogSource
-from swarm_api.kinds import TASK, Stored
+from swarm_api.kinds import SERVICE, TASK, Stored
 from swarm_api.naming import name_in_stack, node_name
 from swarm_api.node_kept_logs_pb2 import ListKeptLogsRequest
 from swarm_api.objects_pb2 import Node, Service, Task
@@ -28,14 +28,18 @@ from swarm_manager.store.lookup import first_few, search, shown_name
 
 _TASK_PREFIX = re.compile(rf"[0-9a-z]{{{MIN_TASK_ID},}}")
 
+#: For a reader who resumes: whether it followed the log of this task, which has its last line at this time.
+WasMeant = Callable[[str, int], bool]
+
 
 class PresentAndKeptLogs:
     """The `Selection` of a caller who wants kept logs too. It is ready after `gather`."""
 
     route_ids: Sequence[str] = ()
 
-    def __init__(self, view: View, wanted: LogSelection) -> None:
+    def __init__(self, view: View, wanted: LogSelection, was_meant: WasMeant | None = None) -> None:
         self._wanted = wanted
+        self._was_meant = was_meant
         present, self._absent = _split(view, wanted)
         is_all_absent = _names_any(self._absent) and not _names_any(present)
         self._present = None if is_all_absent else TaskLogs(view, present)
@@ -122,7 +126,8 @@ class PresentAndKeptLogs:
         if not log.listed.service_id:  # its container is still there
             return log.listed.service in self._service_names
         is_in_stack = bool(self._wanted.stack) and log.listed.stack == self._wanted.stack
-        return self._has_period and (is_in_stack or log.listed.service in self._wanted.services)
+        is_resumed = self._was_meant is not None and self._was_meant(log.listed.task_id, log.listed.last_ns)
+        return (self._has_period or is_resumed) and (is_in_stack or log.listed.service in self._wanted.services)
 
     def _of_absent(self, view: View, logs: list[NodeLog]) -> Iterator[NodeLog]:
         for text in self._absent.services:
@@ -169,8 +174,12 @@ def _split(view: View, wanted: LogSelection) -> tuple[LogSelection, LogSelection
         part = present if text and search_service_or_task(view, text) else absent
         part.services.append(text)
     for text in wanted.tasks:
-        part = present if text and search(view, TASK, text, sees(view)) else absent
-        part.tasks.append(text)
+        if text and search(view, TASK, text, sees(view)):
+            present.tasks.append(text)
+        elif text and search(view, SERVICE, text, sees(view)):  # as the name of a removed service would
+            present.services.append(text)
+        else:
+            absent.tasks.append(text)
     if wanted.stack:
         part = present if members(view, wanted.stack) else absent
         part.stack = wanted.stack

@@ -27,6 +27,7 @@ class LogLinesCall:
         self._positions = LogPositions(self._options, request.positions, time_ns())
         self._merge = LogMerge(self._options, self._positions.start_of)
         self._unreachable: set[str] = set()  # logs whose nodes did not answer the last read
+        self.was_meant = self._positions.was_meant
         self.selection = LogSelection(
             services=request.services,
             stack=request.stack,

@@ -56,7 +56,7 @@ from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.relay.entry import require_entry
 from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.kept_logs import KeptLogFinder
-from swarm_manager.relay.log_history import PresentAndKeptLogs
+from swarm_manager.relay.log_history import PresentAndKeptLogs, WasMeant
 from swarm_manager.relay.log_lines import LogLinesCall
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall, selection_and_reads
@@ -252,7 +252,7 @@ class ContainerRpcs:
     async def ReadLogLines(self, request: ReadLogLinesRequest) -> AsyncIterator[ReadLogLinesResponse]:
         """Yield what the containers of tasks print, as lines of text."""
         call = LogLinesCall(request)
-        selection = await self._task_logs(call.selection)
+        selection = await self._task_logs(call.selection, call.was_meant)
         logs = LogCall(self._store, self._nodes, selection, "ReadLogs")
         async with self._reading(selection), aclosing(call.answers(logs.answers)) as answers:
             async for answer in answers:
@@ -300,11 +300,11 @@ class ContainerRpcs:
 
     # -------------------------------------------------------------------------------------------- parts
 
-    async def _task_logs(self, wanted: LogSelection) -> Selection:
+    async def _task_logs(self, wanted: LogSelection, was_meant: WasMeant | None = None) -> Selection:
         view = await self._store.catch_up()
         if not wanted.HasField("history"):
             return TaskLogs(view, wanted)
-        history = PresentAndKeptLogs(view, wanted)
+        history = PresentAndKeptLogs(view, wanted, was_meant)
         await history.gather(view, self._kept_logs)
         history.check(self._store.snapshot)  # roles may have changed while the nodes were asked
         return history

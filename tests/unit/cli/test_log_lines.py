@@ -86,9 +86,11 @@ def keep(cluster, stub, tmp_path, monkeypatch):
     cluster.put(node)
     cluster.nodes.kept["n2"] = tmp_path / "kept"
 
-    def keep(task_id, *times):
+    def keep(task_id, *times, **of_other_service):
         cluster.nodes.frames[task_id] = frames = list(map(numbered, times))
-        log = KeptLog(task_id, service="web", service_id=cluster.service("web").id, slot=2)
+        log = KeptLog(
+            task_id, slot=2, **of_other_service or {"service": "web", "service_id": cluster.service("web").id}
+        )
         KeptLogs(tmp_path / "kept", reserve_bytes=0).write(log, [encoded(frames)])
 
     return keep
@@ -174,11 +176,29 @@ def test_a_task_that_came_and_went_meanwhile_is_read_and_an_earlier_one_is_not(s
     assert reader.read() == ["4", "6", "11", "12", "13", "14"]
 
 
+def test_a_reader_of_a_stack_gets_the_last_lines_of_a_service_that_went_meanwhile(
+    stub, swarm, keep, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("swarm_manager.relay.log_lines.time_ns", lambda: 1_800_000_000 * 10**9 + 10)
+    (tmp_path / "shop.yaml").write_text("services: {db: {image: 'nginx:1'}}\n")
+    assert swarm("stack", "deploy", "-d", "-c", str(tmp_path / "shop.yaml"), "shop").code == 0
+    keep("earlier", 1, 2, service="shop_old", service_id="old", stack="shop")
+    reader = Reader(stub, stack="shop")
+    assert reader.read() == []
+    keep("pruned", 11, 12, service="shop_gone", service_id="gone", stack="shop")
+    assert reader.read() == ["11", "12"]
+
+
+def test_the_name_of_a_service_among_the_tasks_means_its_tasks(stub, write):
+    write(1, 1)
+    assert Reader(stub, tasks=["web"]).read() == ["1"]
+
+
 def test_a_quiet_stream_shows_that_it_is_alive(stub, write, monkeypatch):
     monkeypatch.setattr("swarm_manager.relay.log_lines.HEARTBEAT_S", 0.1)
     write(1)
     answers = Reader(stub, services=["web"], follow=True).answers()
-    assert list(islice(answers, 2)) == [ReadLogLinesResponse()] * 2
+    assert list(islice(answers, 1, 3)) == [ReadLogLinesResponse()] * 2
 
 
 @pytest.mark.parametrize(

@@ -67,6 +67,12 @@ class LogPositions:
         """The options that select kept logs. Those of tasks that ended since the first call count for no tail."""
         return self._options if self._is_first_naming else replace(self._options, tail=None)
 
+    def was_meant(self, log: str, last_ns: int) -> bool:
+        """Say whether a kept log was of the reader's selection before, although its service may be gone now."""
+        if self._is_first_naming:
+            return False
+        return log in self._positions or log in self._awaiting_tail or _docker_time(last_ns) >= self._start
+
     def start_of(self, source: LogSource) -> LogStart | None:
         """Return where to begin a log that was just named, or None if the reader wants nothing of it."""
         since, tail = self._options.since, self._options.tail
@@ -83,7 +89,7 @@ class LogPositions:
 
     def note_named(self) -> None:
         """Note that all present logs were named, so any other is of a later task."""
-        if self._is_first_naming and self._options.tail is not None:
+        if self._is_first_naming:
             self._changes[_START] = self._start
         self._is_first_naming = False
 
