@@ -89,11 +89,7 @@ class ComposeLoader:
 
     async def load(self, request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
         """Return the request with the specs of its text, and the warnings.  One that has specs is returned as it is."""
-        if request.prune and not (request.source or request.services or request.keep_services):
-            raise BadRequestError(
-                "An empty 'source' with 'prune' would remove every service of the stack; send the compose file's "
-                "text, or call RemoveStack."
-            )
+        _refuse_empty(request)
         if not _is_text(request):
             return request, []
         view = await self._store.read()
@@ -161,6 +157,19 @@ class ComposeLoader:
         if status:
             raise ChildProcessError(f"loading a compose file ended with status {status}")
         return json.loads(output)
+
+
+def _refuse_empty(request: DeployStackRequest) -> None:
+    """Refuse what a client sends that has failed to read its file."""
+    if request.source or request.services or request.keep_services:
+        return
+    if request.prune:
+        raise BadRequestError(
+            "An empty 'source' with 'prune' would remove every service of the stack; send the compose file's text, or "
+            "call RemoveStack."
+        )
+    if not (_has_specs(request) or request.external_volumes):
+        raise BadRequestError("An empty 'source' would only erase the stored one; send the compose file's text.")
 
 
 def _has_specs(request: DeployStackRequest) -> bool:

@@ -100,6 +100,13 @@ def test_an_empty_source_prunes_nothing(stacks, cluster, given):
     assert services(cluster) == {"shop_web"}
 
 
+def test_an_empty_source_does_not_replace_the_stored_one(stacks, cluster):
+    stacks.deploy_compose("shop", WEB)
+    with pytest.raises(RequestError, match="erase the stored one"):
+        stacks.deploy(DeployStackRequest(name="shop"))
+    assert [stack.source for stack in cluster.snapshot.stacks.values()] == [WEB]
+
+
 def test_prune_keeps_the_services_of_other_profiles(stacks, cluster):
     stacks.deploy_compose("shop", SHOP, profiles=["debug"], **GIVEN)
     stacks.deploy_compose("shop", SHOP, prune=True, **GIVEN)

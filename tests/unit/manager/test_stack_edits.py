@@ -236,7 +236,8 @@ async def test_a_plan_names_what_needs_consent_apart_from_other_warnings(shop):
 
 async def test_a_plan_is_void_after_another_deploy(shop):
     await shop.up()
-    request = api.DeployStackRequest(name="shop", stack_version=(await shop.plan()).stack_version)
+    request = api.DeployStackRequest(name="shop", source="services: {web: {image: web}}")
+    request.stack_version = (await shop.plan()).stack_version
     await shop.up(shell=SHELL | {"TAG": "2"})
     with pytest.raises(VersionConflictError, match="plan again"):
         await shop.rpcs.DeployStack(request)
