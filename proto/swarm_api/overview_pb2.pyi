@@ -481,6 +481,7 @@ class Problem(_message.Message):
     DOWN_SITES_FIELD_NUMBER: _builtins.int
     DEPENDENT_SITES_FIELD_NUMBER: _builtins.int
     REPAIRS_FIELD_NUMBER: _builtins.int
+    IMPACT_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     """WARNING or ERROR"""
     title: _builtins.str
@@ -499,6 +500,8 @@ class Problem(_message.Message):
     """the same for as long as the problem lasts"""
     cause_id: _builtins.str
     """the earlier problem in the list of which this one is a consequence, if any"""
+    impact: _builtins.str
+    """what visitors get now, as a sentence; empty if there is nothing to say"""
     @_builtins.property
     def remedy(self) -> _types_pb2.Remedy:
         """what to do about it"""
@@ -541,10 +544,11 @@ class Problem(_message.Message):
         down_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dependent_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         repairs: _abc.Iterable[Global___Repair] | None = ...,
+        impact: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remedy", b"remedy", "since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "id", b"id", "kind", b"kind", "log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "repairs", b"repairs", "service_id", b"service_id", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "id", b"id", "impact", b"impact", "kind", b"kind", "log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "repairs", b"repairs", "service_id", b"service_id", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
