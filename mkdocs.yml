@@ -2,7 +2,7 @@
 site_name: Raftswarm
 site_dir: dist/site
 strict: true
-hooks: [scripts/mkdocs_hooks.py, scripts/grpc_reference.py]
+hooks: [scripts/mkdocs_hooks.py, scripts/grpc_reference.py, scripts/command_reference.py]
 theme:
   name: material
   font: false
@@ -62,6 +62,8 @@ nav:
       - secure/audit.md
   - Reference:
       - reference/command-line.md
+      - reference/commands.md
+      - reference/x-keys.md
       - reference/python.md
       - reference/grpc.md
       - reference/http.md

@@ -41,7 +41,7 @@ class _Roff(click.HelpFormatter):
 
 def write_all(cli: click.Command, folder: Path, version: str) -> None:
     """Write all pages, compressed, into `man1` and `man8` below this folder."""
-    for context in _commands(click.Context(cli, info_name="swarm-cli", **cli.context_settings)):
+    for context in commands(click.Context(cli, info_name="swarm-cli", **cli.context_settings)):
         roff = _Roff(width=1000)  # no summary is cut short
         context.command.format_help(context, roff)
         related = f"{_name(context.parent)} (1)" if context.parent else "swarm-worker (8)"
@@ -52,12 +52,13 @@ def write_all(cli: click.Command, folder: Path, version: str) -> None:
         _write(folder, program, 8, summary, f".SH DESCRIPTION\n{_verbatim(said)}", version)
 
 
-def _commands(context: click.Context) -> Iterator[click.Context]:
+def commands(context: click.Context) -> Iterator[click.Context]:
+    """Yield this command, and all below it that the help lists."""
     yield context
     if isinstance(group := context.command, click.Group):
         for name in group.list_commands(context):
             if (command := group.get_command(context, name)) and not command.hidden:
-                yield from _commands(click.Context(command, context, name))
+                yield from commands(click.Context(command, context, name))
 
 
 def _name(context: click.Context) -> str:
