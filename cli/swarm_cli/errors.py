@@ -20,6 +20,8 @@ EXIT_USAGE = 2
 EXIT_WOULD_CHANGE = 2  # of a plan, as Terraform's
 EXIT_NO_MANAGER = 3
 EXIT_NOT_CONVERGED = 4
+EXIT_PROBLEMS = 5  # of `status`: something needs a person
+EXIT_WARNINGS = 6  # of `status`: something may need one
 EXIT_INTERRUPTED = 130
 
 

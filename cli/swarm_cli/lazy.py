@@ -44,9 +44,18 @@ class PartlyLazyGroup(click.Group):
 class LazyGroup(PartlyLazyGroup):
     """A group whose commands are all listed in a table, so that not even its help imports them."""
 
-    def __init__(self, *args: object, entries: Mapping[str, Entry], **kwargs: object) -> None:
+    def __init__(
+        self, *args: object, entries: Mapping[str, Entry], short_help_page: str = "", **kwargs: object
+    ) -> None:
         super().__init__(*args, targets={name: entry.target for name, entry in entries.items()}, **kwargs)
         self._entries = entries
+        self._short_help_page = short_help_page
+
+    def get_help(self, ctx: click.Context) -> str:
+        """Return what `--help` prints: the short page, if there is one. `format_help` always writes the whole."""
+        if not self._short_help_page:
+            return super().get_help(ctx)
+        return f"{self.get_usage(ctx)}\n\n{self._short_help_page}"
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """The names of the commands, in the order of the table."""

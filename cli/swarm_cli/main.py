@@ -36,9 +36,8 @@ _SYNONYMS = {
 #: What docker and docker compose have without a noun or with another, and kubectl and nomad have elsewhere.
 ELSEWHERE = {
     "create": "service create", "deploy": "stack deploy", "drain": "node drain",
-    "help": "--help", "inspect": "service inspect", "history": "stack history", "plan": "stack plan",
-    "promote": "node promote", "rm": "service rm",
-    "rollback": "service rollback", "update": "service update",
+    "inspect": "service inspect", "history": "stack history", "plan": "stack plan",
+    "promote": "node promote", "rm": "service rm", "update": "service update",
     "rmi": "image rm", "load": "image push", "logout": "registry logout", "image build": "build",
     "image load": "image push", "image pull": "pull", "system events": "events", "system info": "info",
     "system prune": "image prune", "task ls": "service ps", "task ps": "service ps",
@@ -46,17 +45,14 @@ ELSEWHERE = {
 #: Commands that take the options of a project only before their name.
 _INTO_CONTAINERS = ("exec", "attach", "run", "cp", "port-forward")
 _PROJECT = "Compose project in this folder"
+_OTHER_NAMES = "Other names"
 ENTRIES = {
+    "status": Entry(f"{_COMMANDS}.status:status", "Show whether all is well, and what to do if not.", "Cluster"),
     "init": Entry(f"{_COMMANDS}.cluster:init", "Initialize a cluster on this machine.", "Cluster"),
     "join": Entry(f"{_COMMANDS}.cluster:join", "Join a cluster as a worker or manager.", "Cluster"),
     "leave": Entry(f"{_COMMANDS}.cluster:leave", "Leave the cluster.", "Cluster"),
     "rejoin": Entry(f"{_COMMANDS}.rejoin:rejoin", "Reconnect this node to its cluster.", "Cluster"),
     "import": Entry(f"{_COMMANDS}.import_:import_", "Import from Docker Swarm or a compose host.", "Cluster"),
-    "backup-target": Entry(
-        f"{_COMMANDS}.backup_target:backup_target", "Manage the places that backups go to.", "Cluster"
-    ),
-    "backup": Entry(f"{_COMMANDS}.backup:backup", "Back up the cluster's state to an encrypted file.", "Cluster"),
-    "restore": Entry(f"{_COMMANDS}.backup:restore", "Restore a cluster from a backup.", "Cluster"),
     "recover": Entry(
         f"{_COMMANDS}.recover:recover", "Recover from a loss of quorum, using this manager's state.", "Cluster"
     ),
@@ -80,6 +76,7 @@ ENTRIES = {
     "stop": Entry(f"{_COMMANDS}.project_running:stop", "Stop the project's tasks.", _PROJECT),
     "start": Entry(f"{_COMMANDS}.project_running:start", "Start the project's stopped tasks.", _PROJECT),
     "restart": Entry(f"{_COMMANDS}.project_running:restart", "Replace the project's tasks.", _PROJECT),
+    "rollback": Entry(f"{_COMMANDS}.stack:project_rollback", "Take the project back to what last worked.", _PROJECT),
     "kill": Entry(f"{_COMMANDS}.project_running:kill", "Send a signal to the project's tasks.", _PROJECT),
     "pause": Entry(f"{_COMMANDS}.project_running:pause", "Pause the project's tasks.", _PROJECT),
     "unpause": Entry(f"{_COMMANDS}.project_running:unpause", "Unpause the project's tasks.", _PROJECT),
@@ -120,7 +117,34 @@ ENTRIES = {
     "context": Entry(f"{_COMMANDS}.context:context", "Manage contexts.", "Client"),
     "completion": Entry(f"{_COMMANDS}.completion:completion", "Generate a shell completion script.", "Client"),
     "version": Entry(f"{_COMMANDS}.version:version", "Show the client and manager versions.", "Client"),
+    "help": Entry(f"{_COMMANDS}.help:help_", "List all commands and options, or explain one command.", "Client"),
+    "backup": Entry(f"{_COMMANDS}.backup:backup", "The same as 'cluster backup'.", _OTHER_NAMES),
+    "restore": Entry(f"{_COMMANDS}.backup:restore", "The same as 'cluster restore'.", _OTHER_NAMES),
+    "backup-target": Entry(f"{_COMMANDS}.backup_target:backup_target", "The same as 'backups target'.", _OTHER_NAMES),
 }
+#: With the line of usage and the next prompt, this fills a terminal of 80 by 24.
+_EVERYDAY_HELP = """\
+Set up a cluster:
+  init        Start one on this machine.
+  cluster up  Start one on other machines, over ssh.
+
+Run the compose project in this folder:
+  up          Deploy it, or update it.
+  ps          List its tasks.
+  logs        Print the logs of its services.
+  exec        Run a command in a service's container.
+  scale       Change the number of a service's tasks.
+  restart     Replace its tasks.
+  rollback    Take it back to what last worked.
+  down        Remove it.
+
+Look after the cluster:
+  status      Show whether all is well, and what to do if not.
+  web         Open the web page.
+  backups     Back up and restore volumes and data folders.
+  node        List, drain and remove machines.
+
+'swarm-cli help' lists all commands and options; 'help COMMAND' explains one."""
 
 
 def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> None:
@@ -135,10 +159,11 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
 @click.group(
     cls=LazyGroup,
     entries=ENTRIES,
+    short_help_page=_EVERYDAY_HELP,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog="Exit codes: 0 success, 1 request failed, 2 usage error, or a plan with changes, 3 no manager reachable or "
-    "no quorum, 4 not converged in time, or incomplete. Set SWARM_DEBUG=1 to print the traceback"
-    " of an unexpected error.",
+    "no quorum, 4 not converged in time, or incomplete, 5 and 6 'status' found problems. Set SWARM_DEBUG=1 to print "
+    "the traceback of an unexpected error.",
 )
 @click.option(
     "--manager",

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import stat
 import sys
 from pathlib import Path
 
@@ -54,8 +55,8 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
 
     The backup is a consistent snapshot of services, networks, secrets, configs, stacks, nodes, tokens, settings and the
     cluster's certificate authority; the cluster keeps running during the backup. Store the passphrase separately: the
-    file cannot be restored without it, and anyone who has both can join your cluster. Use 'swarm-cli restore' to create
-    a cluster from the file.
+    file cannot be restored without it, and anyone who has both can join your cluster. Use 'swarm-cli cluster restore'
+    to create a cluster from the file.
 
     The file holds no volume data. For those, use 'swarm-cli backups run' or 'swarm-cli volume backup VOLUME FILE'.
     """
@@ -68,6 +69,7 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
         if file == "-" and sys.stdout.isatty():
             raise InputError("A backup is binary data: name a file, or pipe it.")
         client = current().client
+        _warn_of_name(file)
         opened = contextlib.nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force)
         with opened as target:  # first: without it there is no need to ask for a passphrase
             passphrase = read_passphrase(passphrase_file, is_new=True)
@@ -76,7 +78,6 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
             head, state = client.backup()
             target.writelines(write_backup(head, state, passphrase))
             target.flush()
-        _warn_of_name(file)
         said = f"Backed up to {'standard output' if file == '-' else file}: {_contents(head)}."
     if current().format != "table" and (check or file != "-"):
         print_document(head, current().format)
@@ -125,6 +126,22 @@ def _open_backup(file: str, passphrases: list[bytes]) -> tuple[BackupHead, bytes
         raise InputError(f"The backup {file} cannot be read: {error.strerror}.") from error
     except backup_file.BackupFileError as error:
         raise CliError(f"{file}: {error}") from error
+
+
+def _for_data(volume: str | None) -> str:
+    """Point to the command that users of `restore` usually mean."""
+    return f"to restore a volume or data folder, run 'swarm-cli backups restore {volume or 'VOLUME'}'"
+
+
+def _why_no_file(name: str | None) -> str:
+    """Say why this cannot name a backup file, or return "". It is not opened, since it may be a pipe."""
+    if name == "-":
+        return ""
+    try:
+        mode = Path(name or ".").stat().st_mode
+    except OSError as error:
+        return str(error.strerror)
+    return "It is a folder" if stat.S_ISDIR(mode) else ""
 
 
 def _contents(head: BackupHead) -> str:
@@ -186,11 +203,16 @@ def restore(
     rejoin HOST:PORT' on each. Old managers rejoin as workers. Keep old managers that do not rejoin switched off.
     """
     session = current()
-    refuse_second(local_node_id(session))
+    node_id = local_node_id(session)
+    if node_id and not url and _why_no_file(file):
+        raise CliError(f"This command makes a new cluster, and this machine is a node of one; {_for_data(file)}.")
+    refuse_second(node_id)
     if bool(file) == bool(url):
         raise InputError("Name either a backup file, or a backup target with --from URL.")
     if file and (snapshot or any(access.values())):
         raise InputError("--snapshot and the options for S3 and SFTP are only for --from; leave them out.")
+    if file and (reason := _why_no_file(file)):
+        raise InputError(f"The backup {file} cannot be read: {reason}; {_for_data(file)}.")
     passphrases = passphrases_to_try(passphrase_file)
     source = credentials = None
     if not file:

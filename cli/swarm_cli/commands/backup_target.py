@@ -1,4 +1,4 @@
-"""`swarm-cli backup-target`: the places that backups go to."""
+"""`swarm-cli backups target`: the places that backups go to."""
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -190,7 +190,7 @@ def _wait_for_checks(target: BackupTarget) -> list[str]:
 def _named_or_all(names: tuple[str, ...]) -> tuple[str, ...]:
     names = names or tuple(map(name_of, current().client.backup_targets.list()))
     if not names:
-        raise CliError("There is no backup target; add one with 'swarm-cli backup-target add'.")
+        raise CliError("There is no backup target; add one with 'swarm-cli backups target add'.")
     return names
 
 

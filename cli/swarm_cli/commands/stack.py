@@ -1,5 +1,6 @@
 """`swarm-cli stack`: the services, networks, secrets and configs of a compose file, as one thing."""
 
+from collections.abc import Callable
 from typing import Any
 
 import click
@@ -18,6 +19,7 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_stacks import show_stacks, stack_services, unknown_stack
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
+from swarm_cli.errors import InputError
 from swarm_cli.flags.common import (
     each,
     format_option,
@@ -31,7 +33,7 @@ from swarm_cli.flags.common import (
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
-from swarm_cli.flags.project import ProjectChoice, file_options
+from swarm_cli.flags.project import ProjectChoice, file_options, project_options
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.services import service_table
@@ -126,30 +128,50 @@ def history(name: str | None) -> None:
         warn(blocker)
 
 
+def _rollback_options(command: Callable[..., None]) -> Callable[..., None]:
+    command = format_option(wait_options(mount_changes_option(command)))
+    dry_run = click.option(
+        "--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them."
+    )
+    to = click.option(
+        "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the last that worked."
+    )
+    return to(dry_run(command))
+
+
 @stack.command("rollback")
 @click.argument("name", type=STACK, metavar="[STACK]", required=False)
-@click.option(
-    "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the last that worked."
-)
-@click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
-@format_option
-@wait_options
-@mount_changes_option
-def rollback(
-    name: str | None,
-    to: int | None,
-    allow_mount_changes: bool,
-    dry_run: bool,
-    detach: bool,
-    quiet: bool,
-    timeout_s: float,
-) -> None:
+@_rollback_options
+def rollback(name: str | None, **options: Any) -> None:
     """Roll back a stack to an earlier revision.
 
     Services, secrets and configs are restored, and services added later are removed. Volume data is not changed. The
     default STACK is the compose project's name.
     """
-    name = ProjectChoice().stack() if name is None else name
+    _roll_back(ProjectChoice().stack() if name is None else name, **options)
+
+
+@click.command("rollback")
+@click.argument("names", nargs=-1, metavar="")
+@project_options
+@_rollback_options
+def project_rollback(names: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
+    """Take the compose project back to the last revision that worked.
+
+    All its services, secrets and configs go back together. Volume data and the files in this folder are not changed,
+    so the next 'up' deploys those files again.
+    """
+    if names:
+        raise InputError(
+            "'rollback' takes the whole project back, so it takes no name; for another stack run 'swarm-cli stack "
+            "rollback STACK', and for one service 'swarm-cli service rollback SERVICE'."
+        )
+    _roll_back(project.stack(), **options)
+
+
+def _roll_back(
+    name: str, *, to: int | None, allow_mount_changes: bool, dry_run: bool, detach: bool, quiet: bool, timeout_s: float
+) -> None:
     response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run, allow_mount_changes=allow_mount_changes)
     conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
 

@@ -28,7 +28,7 @@ def require_target(view: View, policy: BackupPolicy, subject: str) -> None:
         lacks = f"the target {policy.target[:60]!r}, which does not exist" if policy.target else "a target"
         raise NotFoundError(
             f"{subject} needs {lacks}",
-            Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backup-target add'"),
+            Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backups target add'"),
         )
 
 
@@ -36,7 +36,7 @@ def backup_warnings(view: View, spec: ServiceSpec) -> list[str]:
     """Name the backups of a service that have no place to go, or whose schedules interfere."""
     placeless = [
         f"No backup of {path} in service {spec.annotations.name} is made, because the cluster has no target for "
-        "it; an admin adds one with 'swarm-cli backup-target add'."
+        "it; an admin adds one with 'swarm-cli backups target add'."
         for path in paths_without_target(view, spec)
     ]
     return [*placeless, *moment_warnings(view, spec)]

@@ -124,7 +124,7 @@ async def prepare_target(target: BackupTarget, view: View) -> None:
             f"{url} has the backups of another cluster",
             Remedy(
                 action="Choose another path, or restore that cluster from it.",
-                cli="choose another path, or get that cluster back with 'swarm-cli restore --from'",
+                cli="choose another path, or get that cluster back with 'swarm-cli cluster restore --from'",
             ),
         )
     if target.read_only:

@@ -86,7 +86,7 @@ class BackupsRpcs(ServicerBase):
             if (lagging := lagging_target(view, series)) and not status.awaits_state:
                 status.state_warning = (
                     f"The cluster's state did not reach {name_of(lagging)}, so a restored cluster may miss the latest "
-                    f"backup of {name_of(series)}; an admin sees why with 'swarm-cli backup-target ls'."
+                    f"backup of {name_of(series)}; an admin sees why with 'swarm-cli backups target ls'."
                 )
             if series.HasField("run"):
                 status.series.run.policy.CopyFrom(without_commands(series.run.policy))

@@ -73,7 +73,7 @@ def why_read_only(target: BackupTarget) -> str:
     """Explain a read-only target of a cluster that is no rehearsal."""
     return (
         f"The target {name_of(target)} is only read, because the cluster was restored from a copy; if the original is "
-        f"off for good, confirm the address with 'swarm-cli backup-target update {name_of(target)} --url URL'."
+        f"off for good, confirm the address with 'swarm-cli backups target update {name_of(target)} --url URL'."
     )
 
 

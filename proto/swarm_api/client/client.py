@@ -97,6 +97,7 @@ if TYPE_CHECKING:
     from swarm_api.client.waiting import Convergence
     from swarm_api.client.watch import Watch
     from swarm_api.doctor_pb2 import CheckList
+    from swarm_api.overview_pb2 import OverviewChange
 else:
 
     def __getattr__(name):
@@ -319,6 +320,13 @@ class Client:
     def info(self, *, stale: bool = False) -> GetInfoResponse:
         """The cluster's managers and counts; `stale`: from one manager's local state, which works without a quorum."""
         return self.connection.call(lambda stub: stub.GetInfo, GetInfoRequest(stale=stale))
+
+    def overview(self) -> "OverviewChange":
+        """Return the rows and problems that the web page shows now."""
+        from swarm_api.client._overview import read_overview
+
+        self.info(stale=True)  # finds a manager, which needs no quorum for this
+        return read_overview(self.connection)
 
     def cluster(self) -> Cluster:
         """The cluster's settings, without its keys."""

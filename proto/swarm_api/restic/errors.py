@@ -42,13 +42,13 @@ class Cause(enum.Enum):
     READ_FAILED = "The target failed to answer a read", "try again later, and check the target if this lasts"
     OTHER_PLACE = (
         "The target is not the one that was added",
-        "mount it or put its files back; if it is lost, run 'swarm-cli backup-target rm --force' and add it again",
+        "mount it or put its files back; if it is lost, run 'swarm-cli backups target rm --force' and add it again",
     )
     VANISHED = (
         "The repository has vanished from its target",
-        "put it back, or give its backups up with 'swarm-cli backup-target check --repair'",
+        "put it back, or give its backups up with 'swarm-cli backups target check --repair'",
     )
-    READ_ONLY = "This cluster only reads the target", "'swarm-cli backup-target ls' says why"
+    READ_ONLY = "This cluster only reads the target", "'swarm-cli backups target ls' says why"
     KILLED = "restic was killed", "check the machine's memory, and try again"
     OTHER = "restic failed", "check the target, and try again"
 

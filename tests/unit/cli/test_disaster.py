@@ -147,7 +147,7 @@ def test_a_manager_that_goes_away_in_the_middle_leaves_no_file(
 def test_a_refusal_is_the_managers_own_sentence(
     backed_up: ServedCluster, swarm: Run, tmp_path: Path, passphrase: tuple[str, str]
 ) -> None:
-    backed_up.fails_next = [StatusError(grpc.StatusCode.PERMISSION_DENIED, "Not for you.")]
+    backed_up.fails_next = [StatusError(grpc.StatusCode.PERMISSION_DENIED, "Not for you.")] * 2  # after a listing
     done = swarm("backup", str(tmp_path / "b"), *passphrase)
     assert (done.code, done.err) == (1, "Error: Not for you.\n")
 

@@ -190,7 +190,7 @@ def test_help_imports_neither_grpc_nor_the_commands() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stderr.strip() == "[]"
-    assert "Compose project in this folder" in done.stdout
+    assert "compose project in this folder" in done.stdout
 
 
 def every_command(command: click.Command, path: str) -> Iterator[tuple[str, click.Command]]:

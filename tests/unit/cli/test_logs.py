@@ -160,7 +160,7 @@ def test_a_user_who_has_no_compose_file_finds_the_log_of_a_service(
     swarm: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    assert re.search(r"Containers:\n +logs .*service", swarm("--help").out)
+    assert re.search(r"Containers:\n +logs .*service", swarm("help").out)
     assert "'swarm-cli logs SERVICE'" in swarm("logs").err
     assert swarm("logs", "web").out == swarm("service", "logs", "web").out
 

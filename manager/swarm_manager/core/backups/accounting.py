@@ -60,7 +60,7 @@ def unread_targets(view: View) -> Iterator[str]:
         if target.is_unread and target.state.error:
             yield (
                 f"The target {name_of(target)} may have newer backups, and cannot be read. "
-                f"'swarm-cli backup-target sync {name_of(target)}' tries again, and says why."
+                f"'swarm-cli backups target sync {name_of(target)}' tries again, and says why."
             )
 
 

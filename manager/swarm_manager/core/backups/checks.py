@@ -183,7 +183,7 @@ def _error(target: str, found: Inspection, needed: frozenset[str]) -> str:
     if lost:
         what += f", and {lost} of its backups cannot be restored"
     return (
-        f"The repository in {target} {what}; put its files back and run 'swarm-cli backup-target check {target}', or "
+        f"The repository in {target} {what}; put its files back and run 'swarm-cli backups target check {target}', or "
         "add --repair to give up what is lost."
     )
 

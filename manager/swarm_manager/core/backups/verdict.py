@@ -36,8 +36,8 @@ RESTORE_FAILED = "restore_failed"
 DOUBTFUL = "backup_doubtful"
 NO_TARGET = "no target"
 CHECK_FAILED = "backup_check_failed"
-CHECK_AGAIN = Remedy(action="Have an admin check the target.", cli="an admin runs 'swarm-cli backup-target check'")
-ADD_TARGET = Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backup-target add'")
+CHECK_AGAIN = Remedy(action="Have an admin check the target.", cli="an admin runs 'swarm-cli backups target check'")
+ADD_TARGET = Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backups target add'")
 
 
 class Fault(NamedTuple):
@@ -151,7 +151,7 @@ def _of_targets(
     used = view.backup_targets[good.target_id] if good else None
     failing = (target for target in (planned, used) if target and (target.state.error or target.check.error))
     for name in sorted(set(map(name_of, failing))):
-        remedy = Remedy(action="Have an admin check it.", cli="an admin sees why with 'swarm-cli backup-target ls'")
+        remedy = Remedy(action="Have an admin check it.", cli="an admin sees why with 'swarm-cli backups target ls'")
         yield Fault("target failing", f"The target {name} is out of reach or damaged.", remedy)
 
 

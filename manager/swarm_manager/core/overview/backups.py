@@ -33,7 +33,7 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
         if target.state.error:
             name = name_of(target)
             title = f"The backup of the cluster's state to {name} failed"
-            problem = _problem("backup_failed", title, sentence(target.state.error), f"backup-target sync {name}")
+            problem = _problem("backup_failed", title, sentence(target.state.error), f"backups target sync {name}")
             yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id)
         if target.check.error:
             title = f"The cluster's state in {name_of(target)} failed its check"
@@ -72,7 +72,7 @@ def backup_check(view: View, copies: Iterable[Covered], wall_s: int = 0, zones: 
     if faulty:
         findings.append(f"The backups of {_listed(faulty)} need attention; 'swarm-cli backups ls' says why.")
     if unscheduled:
-        first = "Set" if view.backup_targets else "Add a target with 'swarm-cli backup-target add', then set"
+        first = "Set" if view.backup_targets else "Add a target with 'swarm-cli backups target add', then set"
         findings.append(f"No backups are scheduled for {_listed(unscheduled)}.")
         findings.append(f"{first} x-backup or run 'swarm-cli backups default --target NAME'.")
     if waiting:
@@ -104,7 +104,7 @@ def _of_images(target: BackupTarget) -> Iterator[Finding]:
     for image in target.images:
         if image.error and not (image.snapshot_id or target.read_only):
             title, reason = f"The backup of an image to {name} failed", sentence(image_status(target, image).warning)
-            problem = _problem("backup_failed", title, reason, f"backup-target sync {name}")
+            problem = _problem("backup_failed", title, reason, f"backups target sync {name}")
             yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id + image.name + image.platform)
 
 

@@ -12,6 +12,7 @@ def _lines(text):
 #: These succeed for the shop's deployer, and for an admin.
 OF_DEPLOYERS = _lines("""
     info
+    status
     version
     completion bash
     web --no-open --url https://127.0.0.1:{closed}
@@ -88,6 +89,7 @@ OF_DEPLOYERS = _lines("""
     stack ps shop
     stack rm shop --timeout {wait}
     stack rollback shop --timeout {wait}
+    rollback --timeout {wait}
     stack services shop
     network create shop_back
     network inspect shop_default
@@ -139,13 +141,13 @@ OF_DEPLOYERS = _lines("""
 
 #: These succeed for an admin, and are refused to the deployer.
 OF_ADMINS = _lines("""
-    backup-target add second /more-backups --passphrase-file text
-    backup-target check --detach
-    backup-target inspect offsite
-    backup-target ls
-    backup-target rm --force offsite
-    backup-target sync
-    backup-target update offsite --url /moved
+    backups target add second /more-backups --passphrase-file text
+    backups target check --detach
+    backups target inspect offsite
+    backups target ls
+    backups target rm --force offsite
+    backups target sync
+    backups target update offsite --url /moved
     backup state.backup --passphrase-file text
     cluster backup state.backup --passphrase-file text
     backups default --schedule @daily --time-zone UTC
@@ -216,7 +218,7 @@ REFUSED = {
     "node demote --yes n1": "manager",
     "node rm n2": "is up",
     "cluster go-live --yes": "no rehearsal",
-    "backup-target rm offsite": "--force",
+    "backups target rm offsite": "--force",
     "alert test": "channel",
     "port-forward db {closed}:5432": "is taken",
     "network trace web nowhere:80": "nowhere",
@@ -239,6 +241,10 @@ REFUSED = {
 
 #: These are not run, by the reason.
 LEFT_OUT = {
+    "It prints a line of usage, which is no advice; test_ordinary_day.py runs it.": ("help",),
+    "They are other names of the commands in `backups target`.": tuple(
+        f"backup-target {verb}" for verb in ("add", "check", "inspect", "ls", "rm", "sync", "update")
+    ),
     "They change this machine's daemon and data.": (
         "init",
         "join",

@@ -12,6 +12,7 @@ from tests.unit.cli.shop.running import ADMIN, DEPLOYER, FAILED_DEPLOY, HEALTHY,
 pytestmark = pytest.mark.long
 
 LINES = [*OF_DEPLOYERS, *OF_ADMINS, *REFUSED]
+_ONLY_WARNINGS = 6  # the addresses of these nodes differ from their records
 _INTERNAL_ERROR = re.compile(r"\ba bug\b|Traceback|Unexpected \w+")
 #: A command, a flag, or a clause that tells the user what to do.
 _WAY_ON = re.compile(
@@ -66,7 +67,7 @@ def test_a_command_works_or_is_refused_cleanly(shop_in, closed_port, situation, 
         assert done.code in (1, 2), said
         assert user == DEPLOYER or REFUSED[line] in said, said
     elif situation == HEALTHY:
-        assert done.code == 0, said
+        assert done.code == (_ONLY_WARNINGS if line == "status" else 0), said
     error = done.err.partition("Error: ")[2]
     if command.startswith("down") and "is kept" in error:  # as in compose, the services go even if a volume cannot
         changed = [key for key in changed if key[0] == "volume" and key not in after]
