@@ -161,7 +161,7 @@ async def test_a_push_has_labels_the_login_distinct_times_and_valid_text(site):
     assert (site.headers["Authorization"], site.headers["X-Scope-OrgID"]) == ("Basic YW5uOnB3", "shop")
 
 
-@pytest.mark.parametrize("status", [302, 400, 401, 404, 429, 503])
+@pytest.mark.parametrize("status", [260, 302, 400, 401, 404, 429, 503])
 async def test_no_line_is_lost_to_a_receiver_that_takes_nothing_nor_to_a_restart(site, status):
     site.log.say("a")
     async with site.draining():
@@ -285,6 +285,80 @@ async def test_a_quiet_task_does_not_wait_for_the_backlog_of_others(site):
     async with site.draining(turn_s=0):
         await site.until(sent_lines=405)
     assert site.texts.index("quiet") < site.texts.index("end")
+
+
+HOUR_NS = 3600 * 10**9
+
+
+def log_of(name, minutes, *, is_final=True):
+    log = Log()
+    log.is_running, log.is_final = not is_final, is_final
+    for minute in minutes:
+        log.add(BEGIN_NS + minute * 60 * 10**9, f"{name} {minute}\n".encode())
+    return log
+
+
+def too_old_for_loki(site):
+    """Return the lines that arrived an hour behind the newest of their stream."""
+    newest_ns, too_old = {}, []
+    for stream in site.streams:
+        key = str(stream["stream"])
+        for at, text in stream["values"]:
+            newest_ns[key] = max(newest_ns.get(key, 0), int(at))
+            if int(at) < newest_ns[key] - HOUR_NS:
+                too_old.append(text)
+    return too_old
+
+
+@pytest.mark.parametrize(
+    "minutes",
+    [
+        pytest.param([range(120, 240), range(120)], id="a task and its successor"),
+        pytest.param([range(start, start + 3) for start in range(1140, -1, -60)], id="the runs of a job"),
+        pytest.param([range(0, 300, step) for step in (1, 7, 20, 45, 90, 299)], id="tasks side by side"),
+    ],
+)
+async def test_the_logs_of_one_stream_are_sent_oldest_first(site, minutes):
+    site.sources = {f"c{number}": log_of(number, own, is_final=number > 0) for number, own in enumerate(minutes)}
+    written = [f"{number} {minute}" for number, own in enumerate(minutes) for minute in own]
+    async with site.draining():
+        await site.until(sent_lines=len(written), gaps=0, behind_s=0)
+    assert sorted(site.texts) == sorted(written)
+    assert too_old_for_loki(site) == []
+
+
+async def test_a_kept_log_precedes_its_successor_also_after_a_restart(site, tmp_path):
+    old = site.sources["c1"] = log_of("old", [0], is_final=False)
+    async with site.draining():
+        await site.until(sent_lines=1)
+        site.answer = lambda _: (503, "")
+        old.entries += log_of("old", range(1, 120)).entries
+        site.sources = {"c2": log_of("new", range(120, 240), is_final=False), "c1": old}
+        await site.until(is_failing=True)
+    store = KeptLogs(tmp_path / "kept", reserve_bytes=0)
+    kept = store.write(KeptLog("t1", service="web"), [frame for _, frame in old.entries])
+    site.sources["c1"] = KeptSource(store, kept)
+    site.answer = lambda _: (204, "")
+    async with site.draining():
+        await site.until(sent_lines=240, gaps=0)
+    assert too_old_for_loki(site) == []
+
+
+async def test_a_stream_does_not_wait_for_the_older_lines_of_another(site):
+    site.sources = {"c1": log_of("web", [0]), "c2": log_of("db", [240])}
+    site.sources["c2"].labels["service"] = "db"
+    site.answer = lambda texts: (429, "") if "web 0" in texts else (204, "")
+    async with site.draining():
+        await site.until(sent_lines=1)
+    assert site.texts == ["db 240"]
+
+
+async def test_a_log_that_cannot_be_read_does_not_stop_its_successor_for_good(site):
+    site.sources = {"c1": log_of("old", [0], is_final=False), "c2": log_of("new", [240])}
+    site.sources["c1"].entries = [(BEGIN_NS, struct.pack(">BxxxI", 3, 6) + b"Error\n")]
+    async with site.draining():
+        await site.until(sent_lines=1, is_failing=True)
+    assert site.texts == ["new 240"]
 
 
 def test_only_a_lasting_difference_is_reported_to_the_managers():

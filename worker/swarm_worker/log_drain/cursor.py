@@ -15,6 +15,7 @@ from swarm_worker.engine.frames import STDERR, STDOUT, split_frames
 from swarm_worker.engine.log_frames import PART_BYTES, TIME
 
 SECOND_NS = 10**9
+NO_LIMIT_NS = 2**63  # later than any line
 
 
 class GapError(Exception):
@@ -47,10 +48,11 @@ class Position:
 
 
 class Cursor:
-    """One pass through a log, which must begin at or before the position."""
+    """One pass through a log, which must begin at or before the position. It stops at a new entry after the limit."""
 
-    def __init__(self, start: Position) -> None:
+    def __init__(self, start: Position, limit_ns: int = NO_LIMIT_NS) -> None:
         self._start = start
+        self._limit_ns = limit_ns
         self._is_seeking = start.names_line
         self._is_first = True
         self._rest = b""
@@ -59,6 +61,7 @@ class Cursor:
         self._new: list[Line] = []
         self._newest_ns = start.newest_ns
         self.new_bytes = 0
+        self.stopped_at_ns = 0  # the time of the entry at which it stopped
 
     def feed(self, chunk: bytes) -> None:
         """Read the next part of the log. Raises GapError, and ValueError for what is no log."""
@@ -67,6 +70,9 @@ class Cursor:
             at_ns = time_of(frame)
             if self._is_first and self._is_seeking and at_ns > self._start.newest_ns:
                 raise GapError
+            if at_ns > self._limit_ns and not self._is_seeking:
+                self.stopped_at_ns = at_ns
+                return
             self._is_first = False
             self._newest_ns = max(self._newest_ns, at_ns)
             self._add_part(frame[0], at_ns, frame[TIME.stop + 1 :])

@@ -10,6 +10,7 @@ from swarm_api.runtime.uninterrupted import uninterrupted
 
 from swarm_worker.log_drain.cursor import SECOND_NS
 from swarm_worker.log_drain.ledger import Ledger
+from swarm_worker.log_drain.order import StreamOrder
 from swarm_worker.log_drain.receiver import Receiver
 from swarm_worker.log_drain.shipper import Pace, Shared, Shipper
 from swarm_worker.log_drain.sources import Source
@@ -27,7 +28,8 @@ class Drain:
     def __init__(self, list_sources: ListSources, receiver: Receiver, ledger: Ledger, pace: Pace) -> None:
         self._list_sources = list_sources
         self._ledger = ledger
-        self._shared = Shared(receiver, ledger, asyncio.Semaphore(_TURNS), asyncio.Semaphore(_CHECKS), pace)
+        turns, checks = asyncio.Semaphore(_TURNS), asyncio.Semaphore(_CHECKS)
+        self._shared = Shared(receiver, ledger, turns, checks, StreamOrder(), pace)
         self._shippers: dict[str, Shipper] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._cannot_list = False
@@ -51,6 +53,8 @@ class Drain:
         except (EngineError, OSError):
             self._cannot_list = True
             self._ledger.note_error("The logs cannot be listed; check Docker and the node's disk.")
+            for shipper in self._shippers.values():
+                shipper.failed_reads = 0  # no log is to blame, so each keeps its place in its stream
             return
         self._cannot_list = False
         self._forget_ended(sources)

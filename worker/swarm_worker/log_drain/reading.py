@@ -13,7 +13,7 @@ from swarm_api.containers_pb2 import LogRead
 
 from swarm_worker.engine.calls.logs import TAIL_PATIENCE_S
 from swarm_worker.engine.frames import split_frames
-from swarm_worker.log_drain.cursor import SECOND_NS, Cursor, Line, Position, time_of
+from swarm_worker.log_drain.cursor import NO_LIMIT_NS, SECOND_NS, Cursor, Line, Position, time_of
 from swarm_worker.log_drain.sources import Source
 from swarm_worker.logs.blocks import DamagedLogError
 
@@ -34,6 +34,7 @@ class LogReader:
         self._source = source
         self._stall_s = stall_s
         self.uses_tails = uses_tails
+        self.stopped_at_ns = 0  # the time of the next entry, if `batches` has ended at its limit
 
     async def last_entry(self, position: Position) -> bytes:
         """Return the last entry, unless it is older than the position."""
@@ -41,20 +42,26 @@ class LogReader:
         read.since.FromNanoseconds(position.since_ns)  # spares the engine the files that it has compressed
         return b"".join([chunk async for chunk in self._chunks(read)])
 
-    async def batches(self, position: Position) -> AsyncGenerator[tuple[list[Line], Position], None]:
+    async def batches(
+        self, position: Position, limit_ns: int = NO_LIMIT_NS
+    ) -> AsyncGenerator[tuple[list[Line], Position], None]:
         """Yield the new lines, some at a time, with the position after them. Raises as `Cursor` does."""
-        cursor = Cursor(position)
+        cursor = Cursor(position, limit_ns)
         try:
             async with aclosing(self._chunks_from(position)) as chunks:
                 async for chunk in chunks:
                     cursor.feed(chunk)
+                    if cursor.stopped_at_ns:
+                        break
                     if cursor.new_bytes >= _BATCH_BYTES:
                         yield cursor.take()
         except (ValueError, DamagedLogError):  # as after a power loss, whose last lines matter most
             if cursor.new_bytes:
                 yield cursor.take()
             raise
-        cursor.end(is_running=self._source.is_running)
+        self.stopped_at_ns = cursor.stopped_at_ns
+        if not cursor.stopped_at_ns:
+            cursor.end(is_running=self._source.is_running)
         if cursor.new_bytes:
             yield cursor.take()
 

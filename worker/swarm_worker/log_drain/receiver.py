@@ -18,8 +18,10 @@ from swarm_worker.log_drain.cursor import Line
 
 _TIMEOUT_S = 30.0
 _MAX_ANSWER_BYTES = 4096
+_BLOCKED = 260  # Loki's status for lines of a blocked tenant, which it does not store
 _STREAMS = {STDOUT: "stdout", STDERR: "stderr"}
 _ADVICE: dict[int, str] = {
+    _BLOCKED: "it blocks the tenant or these lines, so check its limits",
     HTTPStatus.UNAUTHORIZED: "check the login and the tenant",
     HTTPStatus.FORBIDDEN: "check the login and the tenant",
     HTTPStatus.TOO_MANY_REQUESTS: "raise its rate limits",
@@ -53,7 +55,7 @@ class Receiver:
     async def push(self, labels: Mapping[str, str], lines: Sequence[Line]) -> None:
         """Send lines of one container. Raises PushError and LinesRefusedError."""
         status, answer = await self._post(_body({**self._node_labels, **labels}, lines))
-        if status < HTTPStatus.MULTIPLE_CHOICES:
+        if status < HTTPStatus.MULTIPLE_CHOICES and status != _BLOCKED:
             return
         if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             raise LinesRefusedError(status)

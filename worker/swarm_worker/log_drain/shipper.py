@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from swarm_worker.log_drain.cursor import GapError, Line, Position, time_of
 from swarm_worker.log_drain.ledger import Bookmark, Ledger
+from swarm_worker.log_drain.order import StreamOrder, stream_of
 from swarm_worker.log_drain.reading import LogReader, TailHangsError
 from swarm_worker.log_drain.receiver import LinesRefusedError, PushError, Receiver
 from swarm_worker.log_drain.sources import Source
@@ -20,6 +21,7 @@ _FIRST_TAIL_PAUSE_S, _MAX_TAIL_PAUSE_S = 30.0, 3600.0
 _MAX_BACKOFF = 5  # polls
 _TRIES_WHILE_READING = 3
 _TRIES_AFTER_READING = 12
+_MAX_FAILED_READS = 10  # in a row; then the later logs of the stream wait no longer for this one
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,7 @@ class Shared:
     ledger: Ledger
     turns: asyncio.Semaphore  # only a shipper that has its turn holds lines in memory
     checks: asyncio.Semaphore  # for looking at the end of a log
+    order: StreamOrder
     pace: Pace
 
 
@@ -56,49 +59,73 @@ class Shipper:
         self.source = source
         self.is_failing = False
         self.waiting_since_ns = 0  # the time of the oldest line known to be unsent; 0: there is none
+        self.failed_reads = 0  # in a row
         self._id = container_id
+        self._stream = stream_of(source.labels)
         self._shared = shared
         self._ledger = shared.ledger
         self._bookmark = self._ledger.bookmarks.get(container_id) or Bookmark(Position(self._ledger.since_ns))
         self._sent_end = (b"", False)  # the last entry and whether the container ran, when all was last sent
         self._tail_pause_s = _FIRST_TAIL_PAUSE_S
         self._tails_resume_at = 0.0
+        self._stopped_at_ns = 0  # the time of the next line, if that had to wait for older ones of other logs
+        self._hold_place()  # before any shipper runs
 
     async def run(self) -> None:
         """Work until the log has ended and is sent. One that is quiet, or read whole, is asked less often."""
         polls = 0
-        while self._id not in self._ledger.finished:
-            await asyncio.sleep(polls * self._shared.pace.poll_s)
-            before = self._bookmark.position
-            await self._attempt(self.source)
-            is_in_hurry = self._bookmark.position != before and self._uses_tails()
-            polls = 1 if is_in_hurry else min(polls + 1, _MAX_BACKOFF)
+        try:
+            while self._id not in self._ledger.finished:
+                await asyncio.sleep(polls * self._shared.pace.poll_s)
+                if self._stopped_at_ns > self._shared.order.limit_ns(self._stream, self._id):
+                    polls = 1
+                    continue
+                before = self._bookmark.position
+                await self._attempt(self.source)
+                is_in_hurry = self._bookmark.position != before and self._uses_tails()
+                polls = 1 if is_in_hurry else min(polls + 1, _MAX_BACKOFF)
+        finally:
+            self._shared.order.release(self._stream, self._id)
+
+    def _hold_place(self) -> None:
+        """Have the later lines of other logs in the stream wait for this one, unless it cannot be read."""
+        if self.failed_reads < _MAX_FAILED_READS:
+            self._shared.order.hold(self._stream, self._id, self._stopped_at_ns or self._bookmark.position.since_ns)
+        else:
+            self._shared.order.release(self._stream, self._id)
 
     def _uses_tails(self) -> bool:
         return time.monotonic() >= self._tails_resume_at
 
     async def _attempt(self, source: Source) -> None:
         try:
-            await self._catch_up(source)
+            has_caught_up = await self._catch_up(source)
             self.is_failing = False
+            self.failed_reads = 0
+            if has_caught_up:
+                self._shared.order.release(self._stream, self._id)
+                return
         except GapError:
             self._ledger.note_gap(self._bookmark)
             self._bookmark.position = Position(self._bookmark.position.at_ns)
         except (NotFoundError, FileNotFoundError):
-            pass  # the next listing shows what became of it
+            self.failed_reads += 1  # the next listing shows what became of it
         except PushError as error:
+            self.failed_reads = 0
             self._fail(str(error))
         except TailHangsError:
             self._tails_resume_at = time.monotonic() + self._tail_pause_s
             self._tail_pause_s = min(2 * self._tail_pause_s, _MAX_TAIL_PAUSE_S)
         except TimeoutError:
-            self._fail("Reading a log has stalled, and begins again.")
+            self._fail_to_read("Reading a log has stalled, and begins again.")
         except (ValueError, DamagedLogError):
             self._on_damage(source)
         except (EngineError, OSError):
-            self._fail("A log cannot be read; check Docker and the node's disk.")
+            self._fail_to_read("A log cannot be read; check Docker and the node's disk.")
+        self._hold_place()
 
-    async def _catch_up(self, source: Source) -> None:
+    async def _catch_up(self, source: Source) -> bool:
+        """Send the new lines, or some of them. Return whether none is left."""
         reader = LogReader(source, self._shared.pace.stall_s, uses_tails=self._uses_tails())
         async with self._shared.checks:
             last_entry = await reader.last_entry(self._bookmark.position) if reader.uses_tails else b""
@@ -108,17 +135,19 @@ class Shipper:
         if not reader.uses_tails or (last_entry and end != self._sent_end):
             self._ledger.bookmarks[self._id] = self._bookmark
             self.waiting_since_ns = self.waiting_since_ns or time.time_ns()
+            self._hold_place()
             async with self._shared.turns:
                 await self._check_beginning(source)
                 if not await self._take_turn(reader):
-                    return
+                    return False
             self._check_end(last_entry)
         self._sent_end = end
-        self.waiting_since_ns = 0
+        self.waiting_since_ns = self._stopped_at_ns = 0
         if source.lost_end_ns > self._bookmark.position.since_ns:
             self._ledger.note_gap(self._bookmark)
         if source.is_final:
             self._ledger.finish(self._id)
+        return True
 
     async def _check_beginning(self, source: Source) -> None:
         """Count what a log lost before its first line was sent."""
@@ -136,8 +165,9 @@ class Shipper:
     async def _take_turn(self, reader: LogReader) -> bool:
         """Send for a while. Return whether the log's end was reached."""
         ends_at = 0.0
+        limit_ns = self._shared.order.limit_ns(self._stream, self._id)
         try:
-            async with aclosing(reader.batches(self._bookmark.position)) as batches:
+            async with aclosing(reader.batches(self._bookmark.position, limit_ns)) as batches:
                 async for lines, position in batches:
                     ends_at = ends_at or time.monotonic() + self._shared.pace.turn_s
                     self.waiting_since_ns = lines[0].at_ns
@@ -148,7 +178,9 @@ class Shipper:
         except PushError:  # wait with the log closed: an open one keeps the engine's rotated files on the disk
             await self._deliver(batch, _TRIES_AFTER_READING)
             return False
-        return True
+        if reader.stopped_at_ns:
+            self.waiting_since_ns = self._stopped_at_ns = reader.stopped_at_ns
+        return not reader.stopped_at_ns
 
     async def _deliver(self, batch: _Batch, tries: int) -> None:
         failures = 0
@@ -165,6 +197,8 @@ class Shipper:
                 await asyncio.sleep(min(failures, _MAX_BACKOFF) * self._shared.pace.poll_s)
         self._bookmark.position = batch.position
         self._bookmark.is_in_gap = False
+        self._stopped_at_ns = 0
+        self._hold_place()
 
     async def _push_part(self, batch: _Batch) -> None:
         """Push the first part. One that is refused is halved, so that a bad line does not cost its neighbours."""
@@ -187,7 +221,11 @@ class Shipper:
             self._ledger.note_gap(self._bookmark)
             self._ledger.finish(self._id)
         else:
-            self._fail("Docker reports an error in the log of a container.")
+            self._fail_to_read("Docker reports an error in the log of a container.")
+
+    def _fail_to_read(self, text: str) -> None:
+        self.failed_reads += 1
+        self._fail(text)
 
     def _fail(self, text: str) -> None:
         self.is_failing = True
