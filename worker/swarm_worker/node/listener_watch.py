@@ -15,7 +15,7 @@ from typing import TypeVar
 import structlog
 from swarm_api.defaults import LISTEN_TIMEOUT_S
 from swarm_api.dispatcher_pb2 import NetworkAssignment
-from swarm_api.objects_pb2 import ImagePort
+from swarm_api.objects_pb2 import ImagePort, Sockets
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
 from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
@@ -34,7 +34,7 @@ from swarm_worker.tasks.runtime import UnavailableError
 
 _MIN_PAUSE_S, _MAX_PAUSE_S = 0.1, 30.0
 _PAUSE_PER_STEADY_S = 0.1
-_PAUSE_PER_AWAITED_S = 0.015  # while an update may be waiting for a port
+_PAUSE_PER_AWAITED_S = 0.015  # while an update may be waiting for a first port
 _MAX_LOOKS_PER_S = 50
 #: By then the end of a process has long been noticed.
 _UNREADABLE_AFTER_S = 5.0
@@ -120,7 +120,7 @@ class ListenerWatch:
                 watched.looked_up.update(*(given.get(joined.address, ()) for joined in record.task.networks))
                 await self._look(record, container, watched)
                 looks += 1
-            watched.due_s = now_s + _pause_s(record, now_s - watched.news_s)
+            watched.due_s = now_s + pause_s(record.sockets, now_s - watched.news_s)
         return looks
 
     def _ingress_address(self, record: TaskRecord) -> str:
@@ -207,9 +207,14 @@ def _runs_on(record: TaskRecord) -> bool:
     return record.running and record.wanted and not (record.ended or record.process_ended)
 
 
-def _pause_s(record: TaskRecord, steady_s: float) -> float:
-    may_be_awaited = record.sockets is not None and record.sockets.decide and steady_s < LISTEN_TIMEOUT_S
-    return min(steady_s * (_PAUSE_PER_AWAITED_S if may_be_awaited else _PAUSE_PER_STEADY_S), _MAX_PAUSE_S)
+def pause_s(sockets: Sockets | None, steady_s: float) -> float:
+    """Return the time until the next look at a task whose report has been the same for so long."""
+    usual_s = steady_s * _PAUSE_PER_STEADY_S
+    if sockets is None or not sockets.decide or steady_s >= LISTEN_TIMEOUT_S:
+        return min(usual_s, _MAX_PAUSE_S)
+    if sockets.ports == sockets.closed_ports:
+        return steady_s * _PAUSE_PER_AWAITED_S
+    return min(usual_s, LISTEN_TIMEOUT_S * _PAUSE_PER_AWAITED_S)  # a further port is still seen in time
 
 
 def _publishes_one_port(record: TaskRecord) -> bool:
