@@ -154,6 +154,7 @@ class BuildStart(_message.Message):
     TIMEOUT_FIELD_NUMBER: _builtins.int
     CONTEXT_DIGEST_FIELD_NUMBER: _builtins.int
     BASE_IMAGES_FIELD_NUMBER: _builtins.int
+    KNOWN_RESULT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name decides the policy and the logins; it need not exist"""
     image: _builtins.str
@@ -167,6 +168,8 @@ class BuildStart(_message.Message):
     """A digest of the context's names, modes and contents. If it, the options and the base images are those of the noted build, that image
     is the result, on any builder. Empty: always build.
     """
+    known_result: _builtins.str
+    """The digest that the same build has just had for another service. It is the result, unless the noted build is."""
     @_builtins.property
     def options(self) -> Global___BuildOptions: ...
     @_builtins.property
@@ -200,10 +203,11 @@ class BuildStart(_message.Message):
         timeout: _duration_pb2.Duration | None = ...,
         context_digest: _builtins.str = ...,
         base_images: _abc.Iterable[_builtins.str] | None = ...,
+        known_result: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "context_digest", b"context_digest", "dockerfile", b"dockerfile", "image", b"image", "node", b"node", "options", b"options", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "context_digest", b"context_digest", "dockerfile", b"dockerfile", "image", b"image", "known_result", b"known_result", "node", b"node", "options", b"options", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

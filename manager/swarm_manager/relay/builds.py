@@ -90,7 +90,7 @@ class BuildRpcs:
         stream = open_stream()
         stream.checks.append(lambda: _require_build(self._store.snapshot, first.start))
         inputs = await inputs_of(self._nodes, first.start, node)
-        if digest := await earlier_result(view, self._nodes, first.start, inputs):
+        if digest := await earlier_result(view, self._nodes, first.start, inputs) or first.start.known_result:
             yield BuildImageResponse(digest=digest, inputs=inputs).SerializeToString()
             return
         await bring_bases(view, self._nodes, first.start, node)
@@ -232,6 +232,8 @@ def admit(view: View, start: BuildStart) -> Node:
     _require_build(view, start)
     if len(start.base_images) > MAX_BASE_IMAGES:
         raise BadRequestError(f"A build can read at most {MAX_BASE_IMAGES} images; split the Dockerfile.")
+    if start.known_result and not is_digest(start.known_result):
+        raise BadRequestError("A digest is sha256: and 64 digits; pass on what the earlier build answered.")
     node = _builder(view, start)
     if start.options.tags:
         require(view, ["update"], "node", permission_name(node))

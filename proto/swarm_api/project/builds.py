@@ -31,6 +31,14 @@ class Builder:
     quiet: bool = False  #: leave out what builds write
 
 
+@dataclass(frozen=True, slots=True)
+class _Result:
+    """What a build has made."""
+
+    digest: str
+    inputs: str = ""  # the digest of what it was built from; empty: that is not known
+
+
 def build(
     client: Client, project: Project, *, stack: str = "", builder: Builder | None = None, progress: Progress = ignore
 ) -> dict[str, str]:
@@ -46,22 +54,29 @@ def build(
 def run_builds(
     client: Client, steps: Sequence[Step], builder: Builder, progress: Progress
 ) -> Iterator[tuple[Build, str]]:
-    """Build images in this order, note each for the next deploy, and yield it with its digest."""
+    """Build images in this order, note each for the next deploy, and yield it with its digest.
+
+    Services that have the same image and the same build share one result.
+    """
     local: set[str] = set()
     for step in reversed(steps):  # this machine's Docker sees only the bases that it has built
         if builder.local or step.build.service in local or _needs_docker(step):
             local.update(wanted.service for wanted in (step.build, *step.bases.values()))
+    latest: dict[str, tuple[object, _Result]] = {}  # by image: how it was built, and the result
     for step in steps:
         wanted, run = step.build, _on_this_machine if step.build.service in local else _on_node
+        recipe = run, replace(wanted, service="", is_forced=False), step.bases
+        earlier_recipe, earlier = latest.get(wanted.image, (None, None))
         try:
-            digest, inputs = run(client, step, builder, progress)
+            result = run(client, step, builder, progress, earlier if earlier_recipe == recipe else None)
         except OSError as error:
             what = error.filename or "a secret or an ssh agent"
             raise BuildInputError(f"The image {wanted.image} could not be built: {what}: {error.strerror}.") from error
         except StreamBrokenError as error:
             raise ImageError(f"The build of {wanted.image} was interrupted; run the command again. {error}") from error
-        client.images.note(wanted.service, wanted.image, digest, inputs)
-        yield wanted, digest
+        latest[wanted.image] = recipe, result
+        client.images.note(wanted.service, wanted.image, result.digest, result.inputs)
+        yield wanted, result.digest
 
 
 def _needs_docker(step: Step) -> bool:
@@ -72,7 +87,9 @@ def _needs_docker(step: Step) -> bool:
     )
 
 
-def _on_this_machine(client: Client, step: Step, builder: Builder, progress: Progress) -> tuple[str, str]:
+def _on_this_machine(client: Client, step: Step, builder: Builder, progress: Progress, same: _Result | None) -> _Result:
+    if same is not None:
+        return same
     wanted = step.build
     why = "" if builder.local else ", because nodes lack an option of this or a later build"
     progress(Event("step", f"Building {wanted.image} on this machine{why}"))
@@ -80,14 +97,15 @@ def _on_this_machine(client: Client, step: Step, builder: Builder, progress: Pro
     docker.build(replace(wanted, local_flags=(*wanted.local_flags, *contexts)), quiet=builder.quiet)
     digest = push_image(client, wanted.image, progress=progress)
     spread_image(client, pinned_name(wanted.image, digest), digest, progress)
-    return digest, ""
+    return _Result(digest)
 
 
-def _on_node(client: Client, step: Step, builder: Builder, progress: Progress) -> tuple[str, str]:
-    """Return the digests of the image and of what it was built from."""
+def _on_node(client: Client, step: Step, builder: Builder, progress: Progress, same: _Result | None) -> _Result:
+    """Have the managers build or keep an image. `same` is what this build has just made for another service."""
     wanted, show = step.build, ignore if builder.quiet else progress
     context = None if is_remote(wanted.context) else BuildContext(wanted, _pinned_bases(client, step))
     start, digest, inputs, node = _start(wanted, context, builder), "", "", ""
+    start.known_result = same.digest if same else ""
     with ssh_agents(wanted.ssh) as ask_agent:
         for answer in build_image(client.connection, start, context or (), ask_agent):
             digest, inputs, node = answer.digest, inputs or answer.inputs, node or answer.node
@@ -97,11 +115,14 @@ def _on_node(client: Client, step: Step, builder: Builder, progress: Progress) -
                 show(Event("output", answer.output))
     if not is_digest(digest):
         raise ImageError(f"The node named no digest for the image {wanted.image}; build it on another one.")
-    if not node:
+    if not node and same is not None:
+        is_outdated = digest == same.digest and inputs != same.inputs  # a file was edited since
+        inputs = "" if is_outdated else inputs
+    elif not node:
         show(Event("step", f"Keeping {wanted.image}: nothing that it is built from has changed"))
     elif context is None or context.sent_digest != start.context_digest:  # a file was edited meanwhile
         inputs = ""
-    return digest, inputs
+    return _Result(digest, inputs)
 
 
 def _pinned_bases(client: Client, step: Step) -> dict[str, str]:

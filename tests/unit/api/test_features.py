@@ -28,6 +28,7 @@ HARMLESS: set[str] = {
     "DeployStackRequest.pull_once",  # it stores the pull policy, as it always did
     "WatchRequest.heartbeats",  # a client that misses them resumes, and loses nothing
     "ReadEventsRequest.heartbeats",  # likewise
+    "BuildStart.known_result",  # it builds again
     "ImageOnNode.is_pulled",  # only nodes set it
     "Standalone.default_network",  # only the manager sets it
     "BackupPolicy.never_tested",  # the previous release has no default tests

@@ -261,6 +261,27 @@ def test_a_build_gets_the_latest_build_of_its_base(
     assert nodes.builds[2:] == [("shop-base", [BASE]), ("shop-web", [pin(cluster, "shop_base")])]
 
 
+def test_services_with_the_same_build_share_it(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    write("web: {image: app, build: src}, job: {image: app, build: src}")
+    assert swarm("up").err.count("Building app") == 1
+    assert pin(cluster, "shop_job") == pin(cluster)
+    assert swarm("up", "--build").err.count("Keeping app") == 1
+    assert len(nodes.builds) == 1
+
+    write("web: {image: app, build: src}, job: {image: app, build: {context: src, args: [A=b]}}")
+    ok(swarm, "up --build")
+    assert pin(cluster, "shop_job") != pin(cluster)
+
+
+def test_a_new_service_with_the_same_build_changes_no_other(cluster: ServedCluster, swarm: Run) -> None:
+    write("web: {image: app, build: src}")
+    ok(swarm, "up")
+    before = pin(cluster)
+    write("web: {image: app, build: src, depends_on: [job]}, job: {image: app, build: src}")
+    ok(swarm, "up --build")
+    assert pin(cluster) == before
+
+
 def test_builds_in_a_circle_are_refused(nodes: Nodes, swarm: Run) -> None:
     write("a: {build: {dockerfile_inline: FROM shop-b}}, b: {build: {dockerfile_inline: FROM shop-a}}")
     done = swarm("up")
