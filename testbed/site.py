@@ -18,13 +18,14 @@ WEB_PORT = 8377
 class Site:
     """Gives the addresses and login links of a cluster's page."""
 
-    def __init__(self, testbed: Testbed, swarm: Swarm) -> None:
+    def __init__(self, testbed: Testbed, swarm: Swarm, usual: Host | None = None) -> None:
+        self._usual = usual
         self._testbed = testbed
         self._swarm = swarm
 
     def origin(self, host: Host | None = None) -> str:
-        """Return the address of the page that one manager serves, by default the first."""
-        return f"https://{LOOPBACK}:{self._testbed.forward([host or self._swarm.managers[0]], WEB_PORT)}"
+        """Return the address of the page that one manager serves, by default the usual one, else the first."""
+        return f"https://{LOOPBACK}:{self._testbed.forward([host or self._usual or self._swarm.managers[0]], WEB_PORT)}"
 
     def failover_origin(self) -> str:
         """Return an address that leads to the first manager that runs, as a load balancer's would."""

@@ -69,6 +69,7 @@ from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.certificate_keeper import CertificateKeeper
 from swarm_manager.leader.certificate_orderer import CertificateOrderer
+from swarm_manager.leader.clock_reporter import report_clocks
 from swarm_manager.leader.data_finder import DataFinder
 from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
@@ -300,7 +301,7 @@ class Manager:
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
             "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
             "Transfers": TransferRpcs(self._store, self._tunnels),
-            "Routes": RouteRpcs(self._store, self._route_prober.fault_of),
+            "Routes": RouteRpcs(self._store, self._route_prober.fault_of, self._ask_for_caller),
             "Alerts": AlertRpcs(self._store),
             "LogDrains": LogDrainRpcs(self._store, self._tunnels),
             "Overview": OverviewRpcs(self._store, self._overview),
@@ -394,6 +395,7 @@ class Manager:
                 "assignments": AssignmentNotifier(store, sessions).run,
                 "route probes": self._route_prober.run,
                 "alerts": partial(keep_alerts, store, self._overview),
+                "clocks": partial(report_clocks, store),
                 "alert channels": AlertSender(store).run,
                 "floating addresses": AddressMover(store, sessions).run,
                 "nodes": NodeMonitor(store, sessions).run,

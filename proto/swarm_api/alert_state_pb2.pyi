@@ -79,6 +79,7 @@ class Alerting(_message.Message):
     NOTICES_FIELD_NUMBER: _builtins.int
     LAST_NOTICE_FIELD_NUMBER: _builtins.int
     ROUTE_FAULTS_FIELD_NUMBER: _builtins.int
+    CLOCKS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """always the same"""
     last_notice: _builtins.int
@@ -115,6 +116,10 @@ class Alerting(_message.Message):
     def route_faults(self) -> _containers.MessageMap[_builtins.str, Global___RouteFault]:
         """by route id, so that every manager's overview has them"""
 
+    @_builtins.property
+    def clocks(self) -> Global___WrongClocks:
+        """likewise; unset: all are right"""
+
     def __init__(
         self,
         *,
@@ -128,14 +133,67 @@ class Alerting(_message.Message):
         notices: _abc.Iterable[Global___Notice] | None = ...,
         last_notice: _builtins.int = ...,
         route_faults: _abc.Mapping[_builtins.str, Global___RouteFault] | None = ...,
+        clocks: Global___WrongClocks | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["clocks", b"clocks", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["channels", b"channels", "ended", b"ended", "id", b"id", "last_notice", b"last_notice", "meta", b"meta", "notices", b"notices", "open", b"open", "route_faults", b"route_faults", "silences", b"silences", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["channels", b"channels", "clocks", b"clocks", "ended", b"ended", "id", b"id", "last_notice", b"last_notice", "meta", b"meta", "notices", b"notices", "open", b"open", "route_faults", b"route_faults", "silences", b"silences", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Alerting: _TypeAlias = Alerting  # noqa: Y015
+
+@_typing.final
+class WrongClocks(_message.Message):
+    """What the leader has found out about wall clocks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NodesAheadSEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.float
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NODES_AHEAD_S_FIELD_NUMBER: _builtins.int
+    STEP_S_FIELD_NUMBER: _builtins.int
+    STEP_AT_NS_FIELD_NUMBER: _builtins.int
+    step_s: _builtins.float
+    """by which the leader's own was set forward lately"""
+    step_at_ns: _builtins.int
+    """when, on the cluster clock"""
+    @_builtins.property
+    def nodes_ahead_s(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+        """by node id: how far each is ahead of the leader's"""
+
+    def __init__(
+        self,
+        *,
+        nodes_ahead_s: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        step_s: _builtins.float = ...,
+        step_at_ns: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes_ahead_s", b"nodes_ahead_s", "step_at_ns", b"step_at_ns", "step_s", b"step_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WrongClocks: _TypeAlias = WrongClocks  # noqa: Y015
 
 @_typing.final
 class RouteFault(_message.Message):

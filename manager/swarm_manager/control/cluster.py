@@ -21,7 +21,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.kinds import NODE, SERVICE, TASK, redacted
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Cluster
+from swarm_api.objects_pb2 import Cluster, Reachability
 from swarm_api.releases import RELEASE, VERSION
 from swarm_api.security.identity import make_token
 from swarm_api.types_pb2 import NodeState, Remedy, TaskState
@@ -49,7 +49,15 @@ from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import RaftView
 from swarm_manager.store.lookup import first_few
-from swarm_manager.store.managers import api_address, cluster_of, health, peers, reachability, unlinked_managers
+from swarm_manager.store.managers import (
+    api_address,
+    cluster_of,
+    health,
+    peers,
+    reachability,
+    unlinked_managers,
+    wrong_clocks,
+)
 
 
 class ClusterRpcs(ServicerBase):
@@ -73,7 +81,7 @@ class ClusterRpcs(ServicerBase):
             quotas=_quota_usages(view),
             encrypted_overlays=view.cluster.spec.encrypted_overlays if view.cluster is not None else None,
             warnings=[
-                *cluster_warnings(view, health(raft), time.time_ns(), self._store.clock.problems),
+                *cluster_warnings(view, health(raft), time.time_ns(), wrong_clocks(self._store)),
                 *port_warnings(view, visible(view, SERVICE)),
             ],
         )
@@ -223,7 +231,7 @@ def manager_infos(raft: RaftView) -> list[ManagerInfo]:
             reachability=reachability(raft, member.node_id),
             voter=member.voter,
         )
-        if member.reachable is False:
+        if info.reachability == Reachability.REACHABILITY_UNREACHABLE:
             info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(member.unreachable_s * SECOND_NS)))
         managers.append(info)
     return managers

@@ -32,7 +32,7 @@ from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import shown_name
-from swarm_manager.store.managers import health, refuse_losing_quorum, with_manager_status
+from swarm_manager.store.managers import health, refuse_losing_quorum, with_manager_status, wrong_clocks
 
 _DEMOTION_TIMEOUT_S, _POLL_INTERVAL_S = 1.5, 0.1
 
@@ -44,7 +44,7 @@ class NodeRpcs(ServicerBase):
         """All nodes that pass the filter; managers with what this one knows of them."""
         view, raft = await self._view(stale=request.stale), self._store.raft
         chosen = select(view, view.nodes.values(), request.filter)
-        warnings = node_warnings(view, health(raft), time.time_ns(), self._store.clock.problems)
+        warnings = node_warnings(view, health(raft), time.time_ns(), wrong_clocks(self._store))
         return ListNodesResponse(
             nodes=[with_manager_status(node, raft) for node in chosen],
             warnings={node.id: warnings[node.id] for node in chosen if node.id in warnings},

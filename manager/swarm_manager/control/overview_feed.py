@@ -10,14 +10,13 @@ import contextvars
 import time
 from collections.abc import Iterator
 
-from swarm_manager.core.cluster.warnings import Clocks
 from swarm_manager.core.overview.difference import Difference, difference
 from swarm_manager.core.overview.managers import Managers
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.store.cluster_clock import STEP_NS
 from swarm_manager.store.interface import Store
-from swarm_manager.store.managers import health
+from swarm_manager.store.managers import health, wrong_clocks
 from swarm_manager.store.subscriptions import Subscription
 from swarm_manager.time_zones import zone_of
 
@@ -112,7 +111,7 @@ class OverviewFeed:
             stale_since_ns=since_ns if reading.now_ns - since_ns > STALE_AFTER_NS else 0,
             journal_error=raft.journal_error,
             snapshot_error=raft.snapshot_error,
-            clocks=clock.problems if raft.leads else Clocks(),
+            clocks=wrong_clocks(self._store),
         )
         if abs(reading.wall_ahead_ns - wall_ahead_ns) >= STEP_NS:
             wall_ahead_ns = reading.wall_ahead_ns

@@ -1,7 +1,10 @@
 """The state of HTTP routes, as far as the caller may see it."""
 
-from collections.abc import Callable, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
+from google.protobuf.message import Message
 from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
 
 from swarm_manager.control.permitted import sees
@@ -15,22 +18,31 @@ from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
 _MAX_NAMES, _MAX_NAME_LENGTH = 100, 2048
+_LIST_ROUTES = "/swarm.v1.Routes/ListRoutes"
+_LEADER_ANSWER_S = 2.0
+
+#: Makes another call for the caller of the RPC that runs.
+Ask = Callable[[str, Message], Awaitable[bytes]]
 
 
 class RouteRpcs(ServicerBase):
     """ListRoutes."""
 
-    def __init__(self, store: Store, measure: Measure = stored_fault) -> None:
+    def __init__(self, store: Store, measure: Measure = stored_fault, ask: Ask | None = None) -> None:
         super().__init__(store)
         self._measure = measure
+        self._ask = ask
 
     async def ListRoutes(self, request: ListRoutesRequest) -> ListRoutesResponse:
         """Describe the selected routes and the routing nodes. A name that matches no route is not an error."""
         names = list(request.names)
         check_names(names)
+        if request.stale and (answer := await self._leaders_answer(names)) is not None:
+            return answer
         view = await self._view(stale=request.stale)
         may_see, may_see_route = sees(view), sees_route(view)
 
@@ -42,6 +54,15 @@ class RouteRpcs(ServicerBase):
             routes=route_statuses(view, ns(self._store.clock.read().now), is_wanted, self._measure),
             proxies=sorted(proxies, key=lambda proxy: proxy.node),
         )
+
+    async def _leaders_answer(self, names: Sequence[str]) -> ListRoutesResponse | None:
+        """Ask another manager that leads, as only its probes show that a route serves. None: no such one answers."""
+        raft = self._store.raft
+        if self._ask is not None and raft.leader_id not in ("", raft.node_id):
+            with suppress(StatusError, TimeoutError):
+                async with asyncio.timeout(_LEADER_ANSWER_S):
+                    return ListRoutesResponse.FromString(await self._ask(_LIST_ROUTES, ListRoutesRequest(names=names)))
+        return None
 
 
 def check_names(names: Sequence[str]) -> None:

@@ -23,7 +23,7 @@ from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.quotas import state_limit, usage_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
-from swarm_manager.store.managers import health
+from swarm_manager.store.managers import health, wrong_clocks
 from swarm_manager.time_zones import zone_of
 
 _TASKS_AT_ONCE = 1000  # between two points at which others may run
@@ -50,7 +50,7 @@ class ClusterCollector:
         alerting = alerting_of(view)
         yield gauges("raftswarm_alerts", "Open alerts by kind", "kind", Counter(alert.kind for alert in alerting.open))
         yield gauge("raftswarm_alert_notices_waiting", "Notices that a channel has yet to get", len(alerting.notices))
-        found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
+        found = problems(view, health(self._store.raft), time.time_ns(), wrong_clocks(self._store))
         kinds = Counter(problem.kind for problem in found)
         kinds.update("image_copy" for _ in reported_shortages(view, all_needs(view)))
         yield gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)

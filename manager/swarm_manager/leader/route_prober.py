@@ -15,7 +15,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.alerts.ledger import alerting_of
-from swarm_manager.core.overview.route_faults import faults_to_store, measured_fault
+from swarm_manager.core.overview.route_faults import CHECKING, faults_to_store, measured_fault, stored_fault
 from swarm_manager.core.overview.targets_to_probe import targets_to_probe
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.probes import STEP_S, Probes, Target, Visit
@@ -46,7 +46,10 @@ class RouteProber:
 
     def fault_of(self, view: View, route: EffectiveRoute, targets: Sequence[Target], now_ns: int) -> RouteFault | None:
         """Return why the route does not count as serving. It is a `Measure`."""
-        return measured_fault(self._probes, view, route, targets, now_ns) if _can_probe(view) else None
+        fault = measured_fault(self._probes, view, route, targets, now_ns) if _can_probe(view) else None
+        if fault is not None and fault.state == CHECKING and not self._store.raft.leads:
+            return stored_fault(view, route) or fault
+        return fault
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""

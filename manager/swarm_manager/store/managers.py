@@ -9,10 +9,12 @@ from swarm_api.states import quorum_of
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.cluster.warnings import Clocks
+from swarm_manager.core.cluster.wrong_clocks import stored_clocks
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError, UnavailableError
-from swarm_manager.store.interface import MemberStatus, RaftView
+from swarm_manager.store.interface import MemberStatus, RaftView, Store
 
 
 def api_address(member: MemberStatus) -> str:
@@ -60,6 +62,11 @@ def health(raft: RaftView) -> list[Health]:
         # Not 0 for a link that was lost this moment: that would mean reachable.
         found.append(Health(member.node_id, member.voter, max(member.unreachable_s, 0.001) if is_silent else 0.0))
     return found
+
+
+def wrong_clocks(store: Store) -> Clocks:
+    """Return what the leader knows of wall clocks, on any manager."""
+    return store.clock.problems if store.raft.leads else stored_clocks(store.snapshot, store.clock.read().now_ns)
 
 
 def with_manager_status(node: Node, raft: RaftView) -> Node:

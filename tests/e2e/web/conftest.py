@@ -1,7 +1,7 @@
 """One cluster and one browser for all files of this folder, which run in one process (tests/conftest.py).
 
     swarm        n1, n2, n3 are managers and workers, n4 is a worker; all have the image busybox:local
-    site         the addresses and login links of its page
+    site         the addresses and login links of its page: by default a follower's, which knows less than the leader
     page         a blank tab that is logged in as the admin: `page.goto("/nodes")`
     visit        opens more of them, with other roles
     complaints   what the browser reports; the test fails on all that it does not allow
@@ -45,7 +45,8 @@ def swarm(hosts: list[Host]) -> Swarm:
 
 @pytest.fixture(scope="package")
 def site(testbed: Testbed, swarm: Swarm) -> Site:
-    return Site(testbed, swarm)
+    leader = swarm.leader()
+    return Site(testbed, swarm, next(host for host in swarm.managers if host.name != leader.name))
 
 
 @pytest.fixture(scope="package")  # no longer: asyncio tests cannot run while Playwright does

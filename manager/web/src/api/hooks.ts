@@ -16,6 +16,8 @@ export interface Reading<T> {
 
 /** The shortest time between two reads of one query, however fast the cluster changes. */
 const REREAD_MS = 400;
+/** The time until an answer is read again that may change without any object. */
+const UNSETTLED_MS = 2000;
 
 /**
  * Run `read` while the component is shown, as `keepReading` does, and return what it last passed to `show`.
@@ -44,11 +46,16 @@ export function useReading<T>(
   return shown.key === key ? shown : {};
 }
 
-/** Call an RPC, and again whenever objects of these kinds change. With an undefined request nothing is read. */
+/**
+ * Call an RPC, and again whenever objects of these kinds change, or while its answer `isUnsettled`.
+ *
+ * With an undefined request nothing is read.
+ */
 export function useQuery<I extends DescMessage, O extends DescMessage>(
   method: Method<I, O>,
   request: MessageInitShape<I> | undefined,
   kinds: readonly ObjectKind[] = [],
+  isUnsettled?: (answer: MessageShape<O>) => boolean,
 ): Reading<MessageShape<O>> {
   return useReading(keyOf(method, request), async (signal, show) => {
     let markChanged = () => {};
@@ -59,8 +66,13 @@ export function useQuery<I extends DescMessage, O extends DescMessage>(
         const changed = new Promise<void>((resolve) => {
           markChanged = resolve;
         });
-        show(await call(method, request, signal).then((data) => ({ data }), refusal));
-        await Promise.all([changed, pause(REREAD_MS)]);
+        const reading: Reading<MessageShape<O>> = await call(method, request, signal).then(
+          (data) => ({ data }),
+          refusal,
+        );
+        show(reading);
+        const isDueSoon = reading.data && isUnsettled?.(reading.data);
+        await Promise.all([isDueSoon ? Promise.race([changed, pause(UNSETTLED_MS)]) : changed, pause(REREAD_MS)]);
       }
     } finally {
       stopListening();

@@ -14,7 +14,10 @@ const { SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE } = ObjectKind;
 export function useRoutes(...names: string[]) {
   const method = Routes.method.listRoutes;
   const request = may(method) ? { names, stale: true } : undefined;
-  return useQuery(method, request, [SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE]);
+  // A probe that succeeds changes no object.
+  return useQuery(method, request, [SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE], ({ routes }) =>
+    routes.some(({ awaitsProbe }) => awaitsProbe),
+  );
 }
 
 /** Return a route's first host with its path. */
