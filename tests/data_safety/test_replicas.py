@@ -84,6 +84,15 @@ def test_no_sentence_of_its_reason_is_said_twice(run):
     assert len(sentences) == len(set(sentences)) > 1
 
 
+@pytest.mark.parametrize("spare_nodes", [0, 1])
+def test_a_replica_that_comes_back_by_itself_gets_no_advice_to_restore(run, spare_nodes):
+    take(run, f"replicate 3 {spare_nodes}; cut n1; wait 15")
+    said = reasons(run)
+    assert "Its data are on n1, which is down." in said
+    assert "swarm-cli" not in said
+    assert said.count("No suitable node") <= 1
+
+
 def test_replicas_that_died_unnoticed_do_not_count(run):
     take(run, "replicate 2 1; cut n1")
     run.world.hosts["n2"].is_cut = True

@@ -118,12 +118,23 @@ class _Replica:
         return place(txn, [txn.tasks[self.task.id]])
 
     def report(self, outlook: str, obstacle: str = "") -> None:
-        """Put these sentences before the reason that this plan's scheduler has given, which may be the obstacle."""
-        status = self.task.status
-        reason = " ".join(filter(None, dict.fromkeys((outlook, obstacle, status.err))))
+        """Put these sentences before the reason that this plan's scheduler has given, which may be the obstacle.
+
+        That reason advises restores and giving data up. A replica that needs neither says only where its data were.
+        """
+        status, has_sources = self.task.status, self._has_sources()
+        cause = status.err
+        if has_sources and not any(self._obstacles_of_copies()):
+            cause = self._whereabouts()
+        reason = " ".join(filter(None, dict.fromkeys((outlook, obstacle, cause))))
         # A wait for data fails a deploy at once, and tells the operator that data are lost.
-        waiting_for = TaskStatus.WAITING_FOR_NODE if self._has_sources() else status.waiting_for
+        waiting_for = TaskStatus.WAITING_FOR_NODE if has_sources else status.waiting_for
         self._txn.set_waiting(self.task, waiting_for, reason)
+
+    def _whereabouts(self) -> str:
+        _, copy = self._copies[0]
+        state = "is down" if copy.node_id in self._txn.nodes else "was removed"
+        return f"Its data are on {place_of(self._txn, copy)}, which {state}."
 
     def _has_sources(self) -> bool:
         """Say whether enough other replicas still have their data, ready or not."""
