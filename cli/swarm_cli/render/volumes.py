@@ -52,6 +52,7 @@ def volume_table(
     table = Table([*_COLUMNS, Column("LAST BACKUP")] if backups else _COLUMNS)
     ranked = sorted(backups, key=lambda status: (status.HasField("policy"), status.last_good.taken_s))
     statuses = {(name_of(status.series), status.series.spec.node_id): status for status in ranked}
+    replicated = {name_of(status.series): status for status in ranked if status.policy.replicated}
     for one in volumes:
         names = volume_users(one)
         if services is not None and not one.HasField("anonymous"):  # that one has no other name than its service's
@@ -70,9 +71,22 @@ def volume_table(
         ]
         if backups:
             copies = (copy for copy in one.data if copy.state != copy.STATE_OCCUPIED)
-            cells.append(_last_backup([statuses.get((name_of(one), copy.node_id), BackupStatus()) for copy in copies]))
+            shared = replicated.get(name_of(one))
+            judged = [_status_of(copy, statuses.get((name_of(one), copy.node_id)), shared) for copy in copies]
+            cells.append(_last_backup(judged))
         table.add(*cells, of=one)
     return table
+
+
+def _status_of(copy: Volume.NodeData, own: BackupStatus | None, shared: BackupStatus | None) -> BackupStatus:
+    """Return the backups that cover a copy. The `shared` ones of replicated data cover all replicas of a service."""
+    if shared is not None and _services_of(copy.users) & _services_of(shared.series.spec.users):
+        return shared
+    return own or BackupStatus()
+
+
+def _services_of(users: Iterable[str]) -> set[str]:
+    return {_RUN_SUFFIX.sub("", user.partition("/")[0]) for user in users}
 
 
 def _last_backup(copies: Sequence[BackupStatus]) -> str:
@@ -85,7 +99,7 @@ def _last_backup(copies: Sequence[BackupStatus]) -> str:
 
 def volume_users(volume: Volume) -> set[str]:
     """The names of the services that write the volume, or did. A `run` counts as its service."""
-    return {_RUN_SUFFIX.sub("", user.partition("/")[0]) for data in volume.data for user in data.users}
+    return _services_of(user for data in volume.data for user in data.users)
 
 
 def size_table(sizes: Sequence[VolumeSize], nodes: Mapping[str, str]) -> Table:

@@ -24,7 +24,7 @@ from swarm_api.types_pb2 import Annotations, Remedy
 from swarm_manager.control.permitted import find, may_be_privileged, require, sees
 from swarm_manager.control.volume_checks import refuse_removed, target_node
 from swarm_manager.control.writes import check_spec, rehearse, write
-from swarm_manager.core.backups.accounting import account_for, unread_targets
+from swarm_manager.core.backups.accounting import account_for, unread_targets, without_backup
 from swarm_manager.core.backups.anonymous import inner_volume_warnings, unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.inner_folders import inner_folders
@@ -55,7 +55,7 @@ from swarm_manager.core.backups.restores import (
 )
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.backups.unattended import with_test
-from swarm_manager.core.data.copies import Copy, place_of
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.project_folders import superseding_volume
 from swarm_manager.core.data.shown_names import backup_name
 from swarm_manager.core.schedule.copy_backups import has_backup
@@ -350,17 +350,14 @@ class _Plan:
         view, node = self._view, self._request.from_node
         lost = []
         for covered in filter(self._is_lost, covered_copies(view)):
-            series, place = current_series(view, covered, "", 0), place_of(view, covered.copy)
+            series = current_series(view, covered, "", 0)
             if not _may_update(view, series) or needs_no_restore(view, covered):
                 continue
             if has_backup(view, series):
                 lost.append(replace(covered, series=series))
             else:
                 sentences = self._reply.refusals if covered.policy else self._reply.warnings
-                sentences.append(
-                    f"{name_of(series)} on {place} has no backup. Its tasks wait until it is back, or until you give "
-                    f"it up with 'swarm-cli volume rm --force --node {place} {name_of(series)}'."
-                )
+                sentences.append(without_backup(view, covered))
         if not (lost or self._reply.warnings or self._reply.refusals):
             if node and is_up(view, find(view, NODE, node).id):
                 raise RefusedError(f"Node {node} is up and has lost no data; name a volume to restore it there.")

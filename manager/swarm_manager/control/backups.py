@@ -28,6 +28,7 @@ from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
 from swarm_manager.core.backups.doubts import with_accepted
+from swarm_manager.core.backups.first_backups import next_backup_s
 from swarm_manager.core.backups.inner_volumes import inner_volumes, takes_dumps
 from swarm_manager.core.backups.moments import join_runs, resting_tasks, taken_together
 from swarm_manager.core.backups.policies import (
@@ -39,7 +40,6 @@ from swarm_manager.core.backups.policies import (
 )
 from swarm_manager.core.backups.runs import begin, current_series
 from swarm_manager.core.backups.state_copies import awaits_state, lagging_target
-from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.backups.unprotected import unprotected_data
 from swarm_manager.core.backups.verdict import verdict_of
@@ -69,9 +69,9 @@ class BackupsRpcs(ServicerBase):
         names = {backup_name(view, text, sees_volumes(view)) for text in request.volumes}
         all_copies = covered_copies(view)
         chosen = [covered for covered in all_copies if not names or name_of(covered.volume) in names]
-        reply.unprotected.extend(unprotected_data(view, chosen, grants(view)))
-        copies = {covered.series.id: covered for covered in all_copies if covered.series}
         now_s = int(time.time())
+        reply.unprotected.extend(unprotected_data(view, chosen, grants(view), now_s, zone_of))
+        copies = {covered.series.id: covered for covered in all_copies if covered.series}
         visible = filter(sees(view), view.backup_series.values())
         for series in sorted(visible, key=lambda series: (name_of(series), series.spec.node_name, series.id)):
             if names and name_of(series) not in names:
@@ -92,7 +92,7 @@ class BackupsRpcs(ServicerBase):
                 status.series.run.policy.CopyFrom(without_commands(series.run.policy))
             if covered and (policy := covered.policy):
                 status.policy.CopyFrom(without_commands(policy))
-                status.next_s = due_s(series, policy, zone_of)
+                status.next_s = next_backup_s(view, covered, series, policy, zone_of)
                 if target := target_of(view, policy):
                     status.policy.target = name_of(target)
         used = {record.target_id for status in reply.backups for record in status.series.records}

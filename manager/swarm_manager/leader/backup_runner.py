@@ -20,11 +20,12 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, SERVICE, VOLUME
 
 from swarm_manager.control import backup_repositories
+from swarm_manager.core.backups.first_backups import next_backup_s
 from swarm_manager.core.backups.moments import join_runs, taken_together
 from swarm_manager.core.backups.policies import Covered, backup_inputs, covered_copies
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
-from swarm_manager.core.backups.timing import due_s, until_next_minute_s
+from swarm_manager.core.backups.timing import until_next_minute_s
 from swarm_manager.core.backups.turns import backups_to_run
 from swarm_manager.core.data.volume_work import Work, stopped_for
 from swarm_manager.core.state.snapshot import View
@@ -70,7 +71,7 @@ class BackupRunner:
                 chores.keep(upkeep.jobs(chores.running, turns.values()))
                 view, now_s = self.store.snapshot, self.wall_s()
                 copies = covered_copies(view) if _has_backups(view) else []
-                pause_s = min(_pauses_s(copies, now_s))
+                pause_s = min(_pauses_s(view, copies, now_s))
                 decided = self._decide(view, copies, {copy for job in jobs.values() for copy in job.stopped})
                 rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
                 if not decided.is_empty:
@@ -101,7 +102,7 @@ class BackupRunner:
         now_s = int(self.wall_s())
         known = (covered for covered in group if covered.policy or covered.series)
         pairs = [(covered, current_series(view, covered, new_id(), now_s)) for covered in known]
-        is_due = any(covered.policy and due_s(series, covered.policy, zone_of) <= now_s for covered, series in pairs)
+        is_due = any(_is_due(view, covered, series, now_s) for covered, series in pairs)
         if is_due and all(_can_begin(view, covered, series) for covered, series in pairs):
             for covered, series in pairs:
                 if covered.policy:
@@ -110,13 +111,17 @@ class BackupRunner:
         return [series for covered, series in pairs if series != covered.series]
 
 
-def _pauses_s(copies: list[Covered], now_s: float) -> Iterator[float]:
+def _pauses_s(view: View, copies: list[Covered], now_s: float) -> Iterator[float]:
     """Yield the times after which there may be work without a commit."""
     yield until_next_minute_s(now_s)
     for covered in copies:
         if covered.series and covered.policy:
-            left_s = due_s(covered.series, covered.policy, zone_of) - now_s
+            left_s = next_backup_s(view, covered, covered.series, covered.policy, zone_of) - now_s
             yield left_s if left_s > 0 else _OVERDUE_INTERVAL_S
+
+
+def _is_due(view: View, covered: Covered, series: BackupSeries, now_s: int) -> bool:
+    return covered.policy is not None and next_backup_s(view, covered, series, covered.policy, zone_of) <= now_s
 
 
 def _can_begin(view: View, covered: Covered, series: BackupSeries) -> bool:

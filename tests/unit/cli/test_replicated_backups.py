@@ -64,6 +64,18 @@ def test_backups_go_on_with_another_replica_and_a_lost_node_restores_nothing(ser
     assert shop.writes == []
 
 
+def test_volume_ls_shows_the_one_backup_of_all_replicas(series, swarm):
+    (row,) = (line for line in swarm("volume", "ls").out.splitlines() if line.startswith("shop_data"))
+    assert "never" not in row
+
+
+def test_a_restore_leaves_a_replica_alone_that_is_recreated(series, cluster, shop):
+    cluster.lose_node("n2")
+    said = shop.restore("--from-node", "n2").err
+    assert "_etcd on n2 has no backup. Its replica starts empty on another node by itself" in said
+    assert "volume rm" not in said
+
+
 def test_a_backup_under_way_stays_with_its_replica(series, cluster):
     series.run.id = "run"
     cluster.put(series)

@@ -87,6 +87,20 @@ def test_data_without_a_backup_are_listed_for_those_who_may_see_them(shop, clust
     assert "wiki_c on n3: out of reach" in swarm("backups", "ls").err
 
 
+@pytest.mark.parametrize(("replicas", "said"), [(1, "Its tasks wait until it is back"), (0, "No task waits for it.")])
+def test_lost_data_without_a_backup_are_given_up_only_for_a_task(shop, cluster, swarm, replicas, said):
+    shop.start()
+    shop.path.write_text("""
+        services:
+          app: {image: app, volumes: ['a:/a'], deploy: {placement: {constraints: [node.hostname==n3]}}}
+        volumes: {a: {}}
+    """)
+    assert swarm("stack", "deploy", "-d", "-c", str(shop.path), "wiki").code == 0
+    assert swarm("service", "scale", "-d", f"wiki_app={replicas}").code == 0
+    cluster.lose_node("n3")
+    assert f"_a on n3 has no backup. {said}" in shop.restore("--from-node", "n3").err
+
+
 @pytest.mark.parametrize("work", ["restore", "backup"])
 def test_a_wait_outlasts_a_failover_that_ends_other_calls(shop, cluster, client, work):
     shop.start()

@@ -1,4 +1,4 @@
-"""What a restore of all lost data says of the series that it does not restore."""
+"""What a restore of lost data says of those that it does not restore."""
 
 import shlex
 from collections.abc import Iterable, Iterator
@@ -8,10 +8,17 @@ from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_restores_pb2 import RestoreBackupsResponse
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.written_data import is_local
+from swarm_api.states import is_wanted
 
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data
-from swarm_manager.core.backups.policies import covered_copies, is_restoring, series_named
+from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring, series_named
+from swarm_manager.core.backups.replicas import is_recreated
+from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import Copy, place_of
+from swarm_manager.core.data.folders import folder_copies
+from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -52,6 +59,29 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
         else:
             reply.in_place.append(f"{name} is in place on {place_of(view, covered.copy)}.")
     return reply
+
+
+def without_backup(view: View, covered: Covered) -> str:
+    """Say that lost data have no backup, and what that means for their tasks."""
+    name, place = name_of(covered.volume), place_of(view, covered.copy)
+    lack = f"{name} on {place} has no backup."
+    waiting = [task for task in view.tasks.values() if is_wanted(task) and _needs(view, task, covered)]
+    if not waiting:
+        return f"{lack} No task waits for it."
+    if all(is_recreated(view, task, name, covered.copy) for task in waiting):
+        return f"{lack} Its replica starts empty on another node by itself, after its x-recreate-after."
+    give_up = f"swarm-cli volume rm --force --node {place} {name}"
+    return f"{lack} Its tasks wait until it is back, or until you give it up with '{give_up}'."
+
+
+def _needs(view: View, task: Task, covered: Covered) -> bool:
+    if covered.volume.HasField("anonymous"):  # the image's own volumes are not among the mounts
+        return task.service_annotations.name in services_of(covered.copy)
+    for mount in task.spec.container.mounts:
+        needed = needed_copies(view, task, mount) if is_local(mount) else folder_copies(view, task, mount)
+        if any(name == name_of(covered.volume) and copy.node_id == covered.copy.node_id for name, copy in needed):
+            return True
+    return False
 
 
 def unread_targets(view: View) -> Iterator[str]:

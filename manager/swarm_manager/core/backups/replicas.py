@@ -54,6 +54,14 @@ def is_refilled(view: View, service_name: str, copy: Copy, series: BackupSeries)
     return copy in copies and any(ns(other.created_at) <= taken_ns < ns(copy.created_at) for other in copies)
 
 
+def is_recreated(view: View, task: Task, volume: str, copy: Copy) -> bool:
+    """Say whether the task is to start without this lost copy by itself, and get the data from another replica."""
+    service = view.services.get(task.service_id)
+    if service is None or copy not in _copies_like(view, service, task, volume):
+        return False
+    return any(map(view.is_ready, view.tasks_of_service(service.id).values()))
+
+
 def _copies_like(view: View, service: Service, task: Task, volume: str) -> list[Copy]:
     """Return the task's copies of a volume that may be recreated, whose name may differ from slot to slot."""
     paths = {recreation.path for recreation in service.spec.recreations}

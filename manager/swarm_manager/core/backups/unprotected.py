@@ -11,12 +11,16 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.backups.policies import Covered, target_of, with_defaults
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.runs import current_series, obstacles
+from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import Zones, only_utc
 
 
-def unprotected_data(view: View, copies: Iterable[Covered], allowed: Grants) -> Iterator[UnprotectedData]:
+def unprotected_data(
+    view: View, copies: Iterable[Covered], allowed: Grants, now_s: int = 0, zones: Zones = only_utc
+) -> Iterator[UnprotectedData]:
     """Yield those of the copies that a user may see, and that no restore could bring back."""
     for covered in copies:
         if covered.series and has_backup(view, covered.series):
@@ -26,12 +30,12 @@ def unprotected_data(view: View, copies: Iterable[Covered], allowed: Grants) -> 
             yield UnprotectedData(
                 volume=name_of(covered.volume),
                 node_name=place_of(view, covered.copy),
-                verdict=_judgement(view, covered),
+                verdict=_judgement(view, covered, now_s, zones),
                 repair=_repair(view, covered, owner),
             )
 
 
-def _judgement(view: View, covered: Covered) -> Judgement:
+def _judgement(view: View, covered: Covered, now_s: int, zones: Zones) -> Judgement:
     if covered.opted_out:
         return Judgement(severity=SEVERITY_NONE, state="opted out", reason="Its service says that it needs none.")
     if is_away(view, covered.copy):
@@ -42,9 +46,11 @@ def _judgement(view: View, covered: Covered) -> Judgement:
         return Judgement(severity=SEVERITY_WARNING, state="not scheduled", reason="It has no x-backup.")
     if target_of(view, covered.policy) is None:
         return Judgement(severity=SEVERITY_ERROR, state="no target", reason="The cluster has no target for it.")
-    if covered.series and covered.series.last.error:
-        return Judgement(severity=SEVERITY_ERROR, state="failed", reason="The latest attempt failed.")
-    return Judgement(severity=SEVERITY_NONE, state="scheduled", reason="It waits for its next backup.")
+    judgement = Judgement(severity=SEVERITY_NONE, state="scheduled", reason="It waits for its next backup.")
+    if covered.series is None:
+        return judgement
+    verdict = verdict_of(view, covered.series, covered, now_s, zones).judgement
+    return judgement if verdict.state == judgement.state else verdict
 
 
 def _repair(view: View, covered: Covered, owner: str) -> Repair | None:

@@ -1,6 +1,6 @@
 import { BackupRestores } from "@proto/backup_restores_pb";
 import type { BackupRecord, BackupSeries } from "@proto/backup_state_pb";
-import { type BackupStatus, Backups } from "@proto/backups_pb";
+import { type BackupStatus, Backups, type ListBackupsResponse, type UnprotectedData } from "@proto/backups_pb";
 import { ObjectKind } from "@proto/objects_pb";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
@@ -54,6 +54,18 @@ function lastPassedS({ status, test }: Row) {
   return test?.error ? undefined : test?.endedS;
 }
 
+function isOf(series: BackupSeries | undefined, copy: UnprotectedData) {
+  return series !== undefined && nameOf(series) === copy.volume && series.spec?.nodeName === copy.nodeName;
+}
+
+/** A series without a backup says why in its own row, so that no copy is listed twice. */
+function rowsOf({ backups, targetNames, unprotected }: ListBackupsResponse): Row[] {
+  return backups.flatMap((status) => {
+    const verdict = unprotected.find((copy) => isOf(status.series, copy))?.verdict ?? status.verdict;
+    return status.series ? [{ ...status.series, status: { ...status, verdict }, targetNames }] : [];
+  });
+}
+
 export function BackupsPage() {
   const reading = useQuery(listBackups, {}, WATCHED);
   const empty = (
@@ -65,17 +77,19 @@ export function BackupsPage() {
     <Page title="Backups" summary="Backups outlive their volumes and nodes.">
       <ProblemList about={({ kind }) => /^(backup|restore)_/.test(kind)} />
       <Loaded reading={reading}>
-        {({ backups, targetNames, unprotected }) => (
+        {(listed) => (
           <>
             <Table
               filterable
               label="Backups"
-              rows={backups.flatMap((status) => (status.series ? [{ ...status.series, status, targetNames }] : []))}
+              rows={rowsOf(listed)}
               rowKey={({ id }) => id}
               columns={COLUMNS}
               empty={empty}
             />
-            <Unprotected rows={unprotected} />
+            <Unprotected
+              rows={listed.unprotected.filter((copy) => !listed.backups.some(({ series }) => isOf(series, copy)))}
+            />
           </>
         )}
       </Loaded>
