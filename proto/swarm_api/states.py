@@ -14,6 +14,10 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, 
 LEFT_IN_0_1 = "It left the cluster."
 UNHEALTHY_IN_0_1 = "unhealthy"
 
+#: What people read of a ready task that waits for nothing on its node, and what workers say of it.
+READY_TO_START = "ready to start"
+_PREPARED = "prepared"
+
 #: Tasks in these states have no running container and never will have one again.
 #: The managers' state machine uses this set: with another one, it would make another state from the same log.
 TERMINAL: frozenset[int] = frozenset(
@@ -42,7 +46,8 @@ _WAITING_FOR = {
 
 def message_of(status: TaskStatus) -> str:
     """What people read of a task that has no error: what it waits for, else what happened last."""
-    return _WAITING_FOR.get(status.waiting_for) or status.message
+    message = READY_TO_START if status.message == _PREPARED else status.message
+    return _WAITING_FOR.get(status.waiting_for) or message
 
 
 def problem_of(status: TaskStatus) -> str:

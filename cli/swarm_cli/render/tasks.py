@@ -6,7 +6,7 @@ from swarm_api import naming
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.task_template import container_fields
-from swarm_api.states import is_failure, is_over, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import READY_TO_START, is_failure, is_over, is_wanted, message_of, problem_of, state_name
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
@@ -25,7 +25,6 @@ _COLUMNS = (
 )
 _LONG, _SHORT = 200, 80  # characters of an error: of the last one in a slot, and of those before it
 _FAULT = "replaced: its node had a network problem"
-_PREPARED = "prepared"  # what a worker says of a ready task that waits for nothing on its node
 _STYLES = {
     TaskState.TASK_STATE_RUNNING: "green",
     TaskState.TASK_STATE_COMPLETE: "green",
@@ -141,7 +140,7 @@ def why(task: Task, *, whole: bool = False, most: int = _LONG) -> str:
     is_unproven = task.proof.HasField("overdue_at") or (task.proof.awaited_ports and not is_over(task))
     if not text and (is_unproven or task.status.state < TaskState.TASK_STATE_RUNNING):
         text = " ".join(message_of(task.status).split())
-        text = "" if text == _PREPARED else text
+        text = "" if text == READY_TO_START else text
     # The scheduler's reasons end with commands, and half a command may do something else.
     whole = whole or task.status.state == TaskState.TASK_STATE_PENDING
     return text if whole or len(text) <= most else f"{text[: most - 1]}…"

@@ -78,6 +78,14 @@ def test_a_task_that_waits_for_an_engine_that_hangs_says_so() -> None:
     assert at.waiting_for == "task 1 is ready: the previous task is still stopping on n1"
 
 
+def test_a_prepared_task_is_described_in_plain_words() -> None:
+    cluster, task_id = assigned()
+    prepared = report(task_id, TaskState.TASK_STATE_READY)
+    prepared.status.message = "prepared"
+    cluster.commit(merge_reports(cluster.snapshot, "n1", [prepared], cluster.now))
+    assert progress(cluster.snapshot, "s-web").waiting_for == "task 1 is ready to start"
+
+
 def test_what_a_worker_is_sent_does_not_change_with_what_it_reports() -> None:
     cluster, task_id = assigned()
     before = cluster.workers["n1"].assignments[f"task/{task_id}"]

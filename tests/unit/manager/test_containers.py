@@ -283,7 +283,7 @@ async def test_a_crash_loop_is_refused_with_its_error() -> None:
     failed.status.err, waiting.status.message = "exited with code 127", "prepared"
     store = furnished(cluster(), node("w1"), node("w2"), _service("web"), failed)
     store.put(waiting)
-    with pytest.raises(RefusedError, match="prepared; last failure: exited with code 127"):
+    with pytest.raises(RefusedError, match="ready to start; last failure: exited with code 127"):
         await found(store, "web")
 
 
