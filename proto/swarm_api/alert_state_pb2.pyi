@@ -273,6 +273,46 @@ class Alert(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EarlierSitesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ServingSitesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     SUBJECT_FIELD_NUMBER: _builtins.int
@@ -293,6 +333,10 @@ class Alert(_message.Message):
     DEPENDENT_SITES_FIELD_NUMBER: _builtins.int
     NODE_WAS_REMOVED_FIELD_NUMBER: _builtins.int
     UNSEEN_BY_FIELD_NUMBER: _builtins.int
+    EARLIER_SITES_FIELD_NUMBER: _builtins.int
+    SERVING_SITES_FIELD_NUMBER: _builtins.int
+    BLOCKED_SERVICES_FIELD_NUMBER: _builtins.int
+    IS_HELD_BACK_FIELD_NUMBER: _builtins.int
     LINK_FIELD_NUMBER: _builtins.int
     SPARE_LINK_FIELD_NUMBER: _builtins.int
     RANK_FIELD_NUMBER: _builtins.int
@@ -326,6 +370,8 @@ class Alert(_message.Message):
     """how often it was sent again, because more went down"""
     node_was_removed: _builtins.bool
     """of a lost node: the alert ends for this reason, not because the node is back"""
+    is_held_back: _builtins.bool
+    """only plain webhooks have got it, because its cause speaks for it"""
     link: _builtins.str
     """Not stored: filled in when an alert is listed or sent.
     to the log or the subject on the web page; empty while the page is off
@@ -336,7 +382,7 @@ class Alert(_message.Message):
     """its place among the open alerts: outages first, each followed by its consequences"""
     @_builtins.property
     def down_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """of a lost node: the services that are down because of it"""
+        """the services that are down because of it"""
 
     @_builtins.property
     def down_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -352,7 +398,19 @@ class Alert(_message.Message):
 
     @_builtins.property
     def unseen_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """channels that were added after its last message; answers leave them out"""
+        """channels that did not get its last message; answers leave them out"""
+
+    @_builtins.property
+    def earlier_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """see Problem"""
+
+    @_builtins.property
+    def serving_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """see Problem"""
+
+    @_builtins.property
+    def blocked_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """see Problem"""
 
     def __init__(
         self,
@@ -377,15 +435,21 @@ class Alert(_message.Message):
         dependent_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         node_was_removed: _builtins.bool = ...,
         unseen_by: _abc.Iterable[_builtins.str] | None = ...,
+        earlier_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        serving_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        blocked_services: _abc.Iterable[_builtins.str] | None = ...,
+        is_held_back: _builtins.bool | None = ...,
         link: _builtins.str = ...,
         spare_link: _builtins.str = ...,
         rank: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_held_back", b"_is_held_back", "is_held_back", b"is_held_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["announced", b"announced", "began_s", b"began_s", "cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "ended_s", b"ended_s", "id", b"id", "is_error", b"is_error", "kind", b"kind", "link", b"link", "log_task_id", b"log_task_id", "node_was_removed", b"node_was_removed", "rank", b"rank", "reason", b"reason", "remedy", b"remedy", "spare_link", b"spare_link", "subject", b"subject", "subject_kind", b"subject_kind", "title", b"title", "told_services", b"told_services", "unseen_by", b"unseen_by", "updates", b"updates"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_held_back", b"_is_held_back", "announced", b"announced", "began_s", b"began_s", "blocked_services", b"blocked_services", "cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "earlier_sites", b"earlier_sites", "ended_s", b"ended_s", "id", b"id", "is_error", b"is_error", "is_held_back", b"is_held_back", "kind", b"kind", "link", b"link", "log_task_id", b"log_task_id", "node_was_removed", b"node_was_removed", "rank", b"rank", "reason", b"reason", "remedy", b"remedy", "serving_sites", b"serving_sites", "spare_link", b"spare_link", "subject", b"subject", "subject_kind", b"subject_kind", "title", b"title", "told_services", b"told_services", "unseen_by", b"unseen_by", "updates", b"updates"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_held_back: _TypeAlias = _typing.Literal["is_held_back"]  # noqa: Y015
+    _WhichOneofArgType__is_held_back: _TypeAlias = _typing.Literal["_is_held_back", b"_is_held_back"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_held_back) -> _WhichOneofReturnType__is_held_back | None: ...
 
 Global___Alert: _TypeAlias = Alert  # noqa: Y015
 

@@ -423,6 +423,7 @@ class BackupOutcome(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
     MET_DAMAGE_FIELD_NUMBER: _builtins.int
+    TARGET_FAILED_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     """see BackupRun.id"""
     ended_s: _builtins.int
@@ -433,6 +434,8 @@ class BackupOutcome(_message.Message):
     """in a row"""
     met_damage: _builtins.bool
     """it failed on a damaged or vanished repository; not set by managers of 0.4"""
+    target_failed: _builtins.bool
+    """its target could not be reached, refused access, or was full; likewise"""
     def __init__(
         self,
         *,
@@ -441,13 +444,19 @@ class BackupOutcome(_message.Message):
         error: _builtins.str = ...,
         failures: _builtins.int = ...,
         met_damage: _builtins.bool | None = ...,
+        target_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "met_damage", b"met_damage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "_target_failed", b"_target_failed", "met_damage", b"met_damage", "target_failed", b"target_failed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "ended_s", b"ended_s", "error", b"error", "failures", b"failures", "met_damage", b"met_damage", "run_id", b"run_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage", "_target_failed", b"_target_failed", "ended_s", b"ended_s", "error", b"error", "failures", b"failures", "met_damage", b"met_damage", "run_id", b"run_id", "target_failed", b"target_failed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__met_damage: _TypeAlias = _typing.Literal["met_damage"]  # noqa: Y015
     _WhichOneofArgType__met_damage: _TypeAlias = _typing.Literal["_met_damage", b"_met_damage"]  # noqa: Y015
+    _WhichOneofReturnType__target_failed: _TypeAlias = _typing.Literal["target_failed"]  # noqa: Y015
+    _WhichOneofArgType__target_failed: _TypeAlias = _typing.Literal["_target_failed", b"_target_failed"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__met_damage) -> _WhichOneofReturnType__met_damage | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__target_failed) -> _WhichOneofReturnType__target_failed | None: ...
 
 Global___BackupOutcome: _TypeAlias = BackupOutcome  # noqa: Y015

@@ -1208,6 +1208,7 @@ class ServiceProgress(_message.Message):
     WAIT_IS_LIMITED_FIELD_NUMBER: _builtins.int
     LATEST_FAILURE_FIELD_NUMBER: _builtins.int
     DEAD_END_FIELD_NUMBER: _builtins.int
+    BLOCKED_BY_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -1245,6 +1246,8 @@ class ServiceProgress(_message.Message):
     """only from WaitServices, while it waits: why its latest task failed"""
     dead_end: _builtins.bool
     """the same: since the write its image is refused, or it crashes at every start"""
+    blocked_by: _builtins.str
+    """the name of a service that has failed, and for which its update or first tasks wait"""
     @_builtins.property
     def anonymous_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths of anonymous volumes that hold its tasks on their nodes, once written"""
@@ -1303,17 +1306,22 @@ class ServiceProgress(_message.Message):
         wait_is_limited: _builtins.bool = ...,
         latest_failure: _builtins.str | None = ...,
         dead_end: _builtins.bool | None = ...,
+        blocked_by: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "dead_end", b"dead_end", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "blocked_by", b"blocked_by", "dead_end", b"dead_end", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "blocked_by", b"blocked_by", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__blocked_by: _TypeAlias = _typing.Literal["blocked_by"]  # noqa: Y015
+    _WhichOneofArgType__blocked_by: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by"]  # noqa: Y015
     _WhichOneofReturnType__dead_end: _TypeAlias = _typing.Literal["dead_end"]  # noqa: Y015
     _WhichOneofArgType__dead_end: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end"]  # noqa: Y015
     _WhichOneofReturnType__latest_failure: _TypeAlias = _typing.Literal["latest_failure"]  # noqa: Y015
     _WhichOneofArgType__latest_failure: _TypeAlias = _typing.Literal["_latest_failure", b"_latest_failure"]  # noqa: Y015
     _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
     _WhichOneofArgType__rebalance_waits_for: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__blocked_by) -> _WhichOneofReturnType__blocked_by | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dead_end) -> _WhichOneofReturnType__dead_end | None: ...
     @_typing.overload
@@ -3825,6 +3833,7 @@ class DeployStackRequest(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     COMPOSE_FIELD_NUMBER: _builtins.int
     FOLDER_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
     NETWORKS_FIELD_NUMBER: _builtins.int
     SECRETS_FIELD_NUMBER: _builtins.int
     CONFIGS_FIELD_NUMBER: _builtins.int
@@ -3852,6 +3861,8 @@ class DeployStackRequest(_message.Message):
     """
     folder: _builtins.str
     """that of the compose file: two folders of one name mean the same stack"""
+    commit: _builtins.str
+    """what is deployed, in a line for the stack's history: "1a2b3c4 Add coupons" """
     prune: _builtins.bool
     """remove services of the stack that the file no longer has"""
     dry_run: _builtins.bool
@@ -3927,6 +3938,7 @@ class DeployStackRequest(_message.Message):
         source: _builtins.str = ...,
         compose: Global___ComposeInput | None = ...,
         folder: _builtins.str = ...,
+        commit: _builtins.str | None = ...,
         networks: _abc.Iterable[_specs_pb2.NetworkSpec] | None = ...,
         secrets: _abc.Iterable[_specs_pb2.SecretSpec] | None = ...,
         configs: _abc.Iterable[_specs_pb2.ConfigSpec] | None = ...,
@@ -3948,16 +3960,20 @@ class DeployStackRequest(_message.Message):
         used_variables: _objects_pb2.StackVariables | None = ...,
         stack_version: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_commit", b"_commit", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "commit", b"commit", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_commit", b"_commit", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
+    _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
     _WhichOneofArgType__stack_version: _TypeAlias = _typing.Literal["_stack_version", b"_stack_version"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__commit) -> _WhichOneofReturnType__commit | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 

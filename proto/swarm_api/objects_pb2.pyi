@@ -2763,6 +2763,7 @@ class StackRevision(_message.Message):
     FAILED_SERVICE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     changed_by: _builtins.str
@@ -2777,6 +2778,8 @@ class StackRevision(_message.Message):
     """of the state when it was deployed; recorded with its outcome"""
     restores: _builtins.int
     """of a rollback: the number of the revision that it went back to"""
+    commit: _builtins.str
+    """see DeployStackRequest.commit; of a rollback, that of the revision that it went back to"""
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -2796,12 +2799,15 @@ class StackRevision(_message.Message):
         failed_service: _builtins.str = ...,
         version: _builtins.int = ...,
         restores: _builtins.int = ...,
+        commit: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_commit", b"_commit", "commit", b"commit", "created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "restores", b"restores", "summary", b"summary", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_commit", b"_commit", "changed_by", b"changed_by", "commit", b"commit", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "restores", b"restores", "summary", b"summary", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
+    _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__commit) -> _WhichOneofReturnType__commit | None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
 

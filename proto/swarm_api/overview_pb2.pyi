@@ -466,6 +466,46 @@ class Problem(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EarlierSitesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ServingSitesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SEVERITY_FIELD_NUMBER: _builtins.int
     TITLE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
@@ -480,6 +520,9 @@ class Problem(_message.Message):
     DOWN_SERVICES_FIELD_NUMBER: _builtins.int
     DOWN_SITES_FIELD_NUMBER: _builtins.int
     DEPENDENT_SITES_FIELD_NUMBER: _builtins.int
+    EARLIER_SITES_FIELD_NUMBER: _builtins.int
+    SERVING_SITES_FIELD_NUMBER: _builtins.int
+    BLOCKED_SERVICES_FIELD_NUMBER: _builtins.int
     REPAIRS_FIELD_NUMBER: _builtins.int
     IMPACT_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
@@ -512,7 +555,7 @@ class Problem(_message.Message):
 
     @_builtins.property
     def down_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """of a lost node: the services that are down because of it"""
+        """the services that are down because of it"""
 
     @_builtins.property
     def down_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -523,8 +566,20 @@ class Problem(_message.Message):
         """likewise: other sites that need a service that is down"""
 
     @_builtins.property
+    def earlier_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """likewise: sites that answer with their earlier version; a service without routes has its name"""
+
+    @_builtins.property
+    def serving_sites(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """likewise: the others of its services that still answer"""
+
+    @_builtins.property
+    def blocked_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the services whose updates or first tasks wait for it"""
+
+    @_builtins.property
     def repairs(self) -> _containers.RepeatedCompositeFieldContainer[Global___Repair]:
-        """what a client can offer, the likeliest first"""
+        """what a client can offer; the first is the recommended one"""
 
     def __init__(
         self,
@@ -543,12 +598,15 @@ class Problem(_message.Message):
         down_services: _abc.Iterable[_builtins.str] | None = ...,
         down_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dependent_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        earlier_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        serving_sites: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        blocked_services: _abc.Iterable[_builtins.str] | None = ...,
         repairs: _abc.Iterable[Global___Repair] | None = ...,
         impact: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remedy", b"remedy", "since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "id", b"id", "impact", b"impact", "kind", b"kind", "log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "repairs", b"repairs", "service_id", b"service_id", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_services", b"blocked_services", "cause_id", b"cause_id", "dependent_sites", b"dependent_sites", "down_services", b"down_services", "down_sites", b"down_sites", "earlier_sites", b"earlier_sites", "id", b"id", "impact", b"impact", "kind", b"kind", "log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "repairs", b"repairs", "service_id", b"service_id", "serving_sites", b"serving_sites", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -200,6 +200,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """a task or its container was removed, and its log with it"""
     ERROR_REASON_BACKUP_DAMAGED: _ErrorReason.ValueType  # 3
     """a repository of backups is damaged, or has vanished"""
+    ERROR_REASON_BACKUP_TARGET: _ErrorReason.ValueType  # 1140
+    """a target of backups cannot be reached, refuses access, or is full"""
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """What has gone wrong, where the status code is too coarse to act on."""
@@ -212,6 +214,8 @@ ERROR_REASON_LOG_REMOVED: ErrorReason.ValueType  # 2
 """a task or its container was removed, and its log with it"""
 ERROR_REASON_BACKUP_DAMAGED: ErrorReason.ValueType  # 3
 """a repository of backups is damaged, or has vanished"""
+ERROR_REASON_BACKUP_TARGET: ErrorReason.ValueType  # 1140
+"""a target of backups cannot be reached, refuses access, or is full"""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 @_typing.final

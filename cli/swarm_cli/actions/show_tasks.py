@@ -1,20 +1,20 @@
 """Listing tasks, for `service ps`, `node ps`, `stack ps` and `ps`."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
 import click
 from swarm_api.client.errors import DeniedError
-from swarm_api.control_pb2 import ListTasksResponse
+from swarm_api.control_pb2 import Filter, ListTasksResponse
 from swarm_api.naming import name_in_file, task_name
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_over, is_wanted, state_name
 from swarm_api.text.enums import choices
 from swarm_api.types_pb2 import TaskState
 
 from swarm_cli.flags.common import check_filter, list_options
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.tasks import node_name, task_table
 from swarm_cli.session import Session
 
@@ -73,6 +73,19 @@ def show_tasks(
         return
     hidden = (task for task in tasks if not matches(task))
     session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc, hidden=hidden))
+
+
+def warn_of_blocked(session: Session, services: Iterable[Service]) -> None:
+    """Say which of these services are blocked. Their old tasks look well, and they may have no new ones yet."""
+    waiting = [service.id for service in services if service.rollout.stalled or service.rollout.waiting]
+    if not waiting or session.format != "table" or session.quiet:
+        return
+    from swarm_cli.render.services import blocked_note
+
+    listed = session.client.services.list_with_progress(Filter(ids=waiting))
+    for service in listed.services:
+        if (progress := listed.progress[service.id]).blocked_by:
+            warn(f"{service.spec.annotations.name}: {blocked_note(progress)}")
 
 
 def task_names(session: Session, tasks: Sequence[Task]) -> dict[str, str]:

@@ -12,7 +12,7 @@ from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import UnknownServiceError, can_stop, in_stack
 
 from swarm_cli.actions.show_stacks import show_stacks, stack_services
-from swarm_cli.actions.show_tasks import project_task_options, show_tasks
+from swarm_cli.actions.show_tasks import project_task_options, show_tasks, warn_of_blocked
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import list_options
 from swarm_cli.flags.project import ProjectChoice, project_options
@@ -37,8 +37,10 @@ def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_s
     if only_services and current().format != "table":
         raise click.UsageError("--services prints only names; leave out --format")
     stack = project.unchecked_stack()
-    tasks = current().client.tasks.list(service_ids=[one.id for one in _in_stack(stack, services)])
+    chosen = _in_stack(stack, services)
+    tasks = current().client.tasks.list(service_ids=[one.id for one in chosen])
     show_tasks(current(), tasks, with_history=show_all, services_of=stack if only_services else "", **options)
+    warn_of_blocked(current(), chosen)
 
 
 @click.command()

@@ -5,7 +5,7 @@ from typing import Any
 import click
 from swarm_api.spec.modes import MODES
 
-from swarm_cli.actions.show_tasks import show_tasks, task_options
+from swarm_cli.actions.show_tasks import show_tasks, task_options, warn_of_blocked
 from swarm_cli.flags.common import check_filter, each, list_options, object_filter, reading_options, wide_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.former_names import keep_former_names
@@ -51,6 +51,7 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
     client = current().client
     services = [client.services.get(name) for name in names]
     show_tasks(current(), client.tasks.list(service_ids=[found.id for found in services]), **options)
+    warn_of_blocked(current(), services)
     for found in services:
         if found.update_status.blocked_by:
             warn(f"The update of {found.spec.annotations.name} waits. {found.update_status.blocked_by}.")

@@ -17,7 +17,7 @@ from swarm_cli.actions.deploy import deploy as deploy_project
 from swarm_cli.actions.removal import follow_removal
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_stacks import show_stacks, stack_services, unknown_stack
-from swarm_cli.actions.show_tasks import show_tasks, task_options
+from swarm_cli.actions.show_tasks import show_tasks, task_options, warn_of_blocked
 from swarm_cli.actions.wait import Wait
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import (
@@ -221,6 +221,7 @@ def ps(name: str, **options: Any) -> None:
     """List the tasks of a stack."""
     session, services = current(), stack_services(name)
     show_tasks(session, session.client.tasks.list(service_ids=[one.id for one in services]), **options)
+    warn_of_blocked(session, services)
 
 
 @stack.command("logs")

@@ -74,11 +74,18 @@ def published(service: Service) -> list[PortConfig]:
     return list(service.endpoint.ports or service.spec.endpoint.ports)
 
 
+def blocked_note(progress: ServiceProgress) -> str:
+    """Say which service blocks this one, and what this one waits for."""
+    return " ".join([f"Blocked, because {progress.blocked_by} has failed.", *progress.waiting_for.split()])
+
+
 def _note(service: Service, progress: ServiceProgress | None) -> str:
     if service.pending_delete:
         return "being removed"
     if progress is not None and progress.stopping and progress.reason:
         return progress.reason
+    if progress is not None and progress.blocked_by:
+        return blocked_note(progress)
     state = service.update_status.state
     if state in (UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED):
         return service.update_status.message

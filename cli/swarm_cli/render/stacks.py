@@ -71,7 +71,8 @@ def history_table(revisions: Sequence[StackRevision]) -> Table:
     table = Table([*columns, Column("CHANGES", may_wrap=True)])
     for one in revisions:
         number = Cell(str(one.number)) if table.rows else Cell(f"{one.number} (current)", "green")
-        table.add(number, ago(one.created_at), one.changed_by, _outcome(one), one.summary, of=one)
+        changes = "; ".join(filter(None, (one.commit, one.summary)))
+        table.add(number, ago(one.created_at), one.changed_by, _outcome(one), changes, of=one)
     return table
 
 

@@ -38,6 +38,7 @@ from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
 
 _MAX_OLD_PARTS = 2 * MAX_ARCHIVE_BYTES // PART_BYTES  # every manager has them in memory
+_MAX_COMMIT_LENGTH = 120
 
 
 def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
@@ -70,6 +71,8 @@ def next_revision(
     revision.number = earlier[0].number + 1 if earlier else 1
     if cluster_version(after.cluster) >= Release(0, 4):  # before that, no leader follows it up
         revision.outcome = UNFINISHED
+    if request.commit:
+        revision.commit = "".join(filter(str.isprintable, request.commit[:_MAX_COMMIT_LENGTH]))
     return revision
 
 

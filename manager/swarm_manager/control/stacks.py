@@ -140,6 +140,7 @@ class StackRpcs(PreparingServicer):
             restoring = stack_history.restoring(snapshot, revision)
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
+            restoring.commit = revision.commit
             changes.is_rollback = True
             response = Deployment(snapshot, changes, restoring, revision.number).run()
             response.warnings.extend(warnings)

@@ -17,7 +17,7 @@ from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, Store
 from swarm_api.restic.errors import ResticError
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
-from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason
 
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
 from swarm_manager.core.backups.doubts import note_doubts
@@ -109,7 +109,7 @@ class BackupJob:
         timeout_s = max(series.run.policy.timeout.seconds for series in self.group)
         await change_series(self.store, self.term, [series.id for series in self.group], self._count_attempt)
         why = ""
-        met_damage = False
+        reason = ERROR_REASON_UNSPECIFIED
         try:
             async with asyncio.timeout(timeout_s) as limit:
                 await self._take(limit)
@@ -119,8 +119,8 @@ class BackupJob:
             why = str(error)
         except (ManagerError, ResticError) as error:
             why = str(error)
-            met_damage = error.reason == ERROR_REASON_BACKUP_DAMAGED
-        await commit(self.store, self.term, partial(self._end, why, met_damage=met_damage))
+            reason = error.reason
+        await commit(self.store, self.term, partial(self._end, why, reason=reason))
 
     async def _take(self, limit: asyncio.Timeout) -> None:
         if self.group[0].run.attempts >= _MAX_ATTEMPTS:
@@ -292,7 +292,7 @@ class BackupJob:
         if job_id(series) == self._id:
             series.run.attempts += 1
 
-    def _end(self, why: str, view: View, changes: ChangeSetBuilder, *, met_damage: bool) -> None:
+    def _end(self, why: str, view: View, changes: ChangeSetBuilder, *, reason: "ErrorReason.ValueType") -> None:
         """End the runs that were not cancelled meanwhile; with a reason, as failed."""
         group = self._uncancelled(view)
         records = {series_id: copy_of(record) for series_id, record in self._records.items()}
@@ -300,7 +300,7 @@ class BackupJob:
             note_doubts(group, records)
         for series in group:
             if why:
-                fail(series, why, int(self.wall_s()), met_damage=met_damage)
+                fail(series, why, int(self.wall_s()), reason)
                 if series.id in self._records:  # half a moment is no backup
                     records[series.id].doubts.append("It is a part of a backup that failed.")
                     series.expired.append(records[series.id])

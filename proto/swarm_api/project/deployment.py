@@ -13,6 +13,7 @@ from swarm_api.compose.selection import pulled, with_settings
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.naming import name_in_stack
+from swarm_api.project._commit import commit_of
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
@@ -56,6 +57,8 @@ def deploy(
         progress(Event("warning", warning))
     request = conversion.request
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
+    if not dry_run and (commit := commit_of(project.folder)):
+        request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes
     once = (short for short, policy in policies.items() if policy not in ("always", "never"))

@@ -7,7 +7,7 @@ errors" and "damaged" when a server is busy, so its own verdict is ignored, and 
 import enum
 import re
 
-from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED, ERROR_REASON_UNSPECIFIED
+from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED, ERROR_REASON_BACKUP_TARGET, ERROR_REASON_UNSPECIFIED
 
 _MAX_DETAIL_LENGTH = 300
 _LAST_CHARACTERS = 16 * 1024  # of the messages, in which the cause is looked for
@@ -53,6 +53,13 @@ class Cause(enum.Enum):
     OTHER = "restic failed", "check the target, and try again"
 
 
+_OF_TARGETS = (Cause.UNREACHABLE, Cause.DENIED, Cause.FULL, Cause.HOST_KEY, Cause.CERTIFICATE, Cause.OTHER_PLACE)
+_REASONS = {
+    Cause.DAMAGED: ERROR_REASON_BACKUP_DAMAGED,
+    Cause.VANISHED: ERROR_REASON_BACKUP_DAMAGED,
+    **dict.fromkeys(_OF_TARGETS, ERROR_REASON_BACKUP_TARGET),
+}
+
 #: The first that matches counts: restic asks whether there is a repository after almost any error.
 _SIGNS = {
     Cause.LOCKED: r"already locked",
@@ -93,8 +100,7 @@ class ResticError(Exception):
         printable = "".join(filter(str.isprintable, detail.strip().removeprefix("Fatal: ")))
         super().__init__(f"{what} ({printable[:_MAX_DETAIL_LENGTH].rstrip('.')}); {remedy}.")
         self.cause = cause
-        is_damage = cause in (Cause.DAMAGED, Cause.VANISHED)
-        self.reason = ERROR_REASON_BACKUP_DAMAGED if is_damage else ERROR_REASON_UNSPECIFIED
+        self.reason = _REASONS.get(cause, ERROR_REASON_UNSPECIFIED)
 
 
 def explained(printed: str, otherwise: Cause, detail: str) -> ResticError:

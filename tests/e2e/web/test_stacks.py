@@ -175,9 +175,9 @@ def test_a_stack_of_the_cli_is_edited_without_its_folder_and_rolled_back(page: P
 
     open_tab(page, "History")
     expect(main.get_by_role("definition")).to_have_text(re.compile(r"- .*first.*\+ .*second"))
-    button(main.locator(".page-head"), "Roll back").click()
+    button(main.locator(".page-head"), "Roll back the stack").click()
     button(page.get_by_role("dialog", name="back to revision 1"), "Cancel").click()
-    button(main.locator("section", has_text="Revision 1"), "Roll back").click()
+    button(main, "Return to revision 1").click()
     expect(page.get_by_role("dialog").get_by_role("definition")).to_have_text(re.compile(r"- .*second.*\+ .*first"))
     assert_accessible(page)
     confirm(page, "Roll back")
@@ -211,7 +211,7 @@ def test_a_service_is_scaled_tried_on_a_canary_and_rolled_back(page: Page, swarm
     wait_for_images(next_image, next_image)
 
     open_tab(page, "History")
-    button(page.locator("section", has_text="deploy.replicas"), "Roll back").click()
+    page.locator("section", has_text="deploy.replicas").get_by_role("button", name="Return to version").click()
     expect(page.get_by_role("dialog")).to_contain_text(f"- {next_image}+ busybox:local")
     confirm(page, "Roll back")
     wait_for_images("busybox:local", "busybox:local")
@@ -235,7 +235,9 @@ def test_a_job_is_run_and_suspended_and_its_run_has_a_log(page: Page) -> None:
 def test_a_viewer_sees_labels_as_text_and_no_button_that_changes_anything(visit: Visit) -> None:
     page = visit("viewer", viewport=PHONE)
     main = page.get_by_role("main")
-    changes = re.compile("^(Scale|Restart|Stop|Remove|Edit|Change image|Roll back|Run now|Suspend|Plan|Deploy.*)$")
+    changes = re.compile(
+        "^(Scale|Restart|Stop|Remove|Edit|Change image|Roll back.*|Return to.*|Run now|Suspend|Plan|Deploy.*)$"
+    )
     for address, text in (
         ("/deploy", "Your roles do not allow"),
         ("/jobs", "kiosk_report"),

@@ -26,6 +26,7 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
     "DeployStackRequest.pull_once",  # it stores the pull policy, as it always did
+    "DeployStackRequest.commit",  # its revision goes without that line
     "WatchRequest.heartbeats",  # a client that misses them resumes, and loses nothing
     "ReadEventsRequest.heartbeats",  # likewise
     "BuildStart.known_result",  # it builds again

@@ -52,6 +52,21 @@ def test_a_failure_is_shown_until_a_backup_succeeds(shop, swarm):
     assert event.action == "backup-fail" and "The target is full" in event.reason
 
 
+def test_a_target_out_of_reach_is_one_incident_for_all_volumes(shop, swarm):
+    def causes():
+        found = conditions(next_picture(Picture(), Moment(shop.core.snapshot, now_ns=time.time_ns())))
+        return sorted((alert.subject, alert.cause_id) for alert in found.values() if alert.kind == "backup_failed")
+
+    shop.fault = "unreachable"
+    shop.start("true}\n  files: {x-backup: true", "  app: {image: app, volumes: ['files:/files']}\n")
+    swarm("backups", "run")
+    one_incident = [("offsite", ""), ("shop_data", "backup_failed/t1"), ("shop_files", "backup_failed/t1")]
+    assert causes() == one_incident
+    shop.fault = "cut"
+    swarm("backups", "run")
+    assert causes() == [("shop_data", ""), ("shop_files", "")]
+
+
 def test_failed_tests_and_state_backups_are_problems(shop, swarm):
     shop.start("true")
     swarm("backups", "run")

@@ -9,6 +9,7 @@ import pytest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
+from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.types_pb2 import ERROR_REASON_BACKUP_DAMAGED
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.state.objects import copy_of
@@ -76,6 +77,9 @@ class Shop(WholeRepositories):
             raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "The target is full.")
         if fault == "damaged":
             raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "Other words.", reason=ERROR_REASON_BACKUP_DAMAGED)
+        if fault == "unreachable":
+            error = ResticError(Cause.UNREACHABLE, "dial tcp")
+            raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, str(error), reason=error.reason)
         if fault == "hang":
             await asyncio.Event().wait()
         snapshot = {"id": "latest" if fault == "id" else f"{next(self.numbers):08}", **self.stored}

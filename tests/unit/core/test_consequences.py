@@ -80,7 +80,8 @@ def test_the_first_alert_names_dependent_sites_without_visitors(cluster):
     cluster.lose("n2")
     assert cluster.told(40) == ["node_down n2"]
     assert cluster.alerts()[0].reason.startswith(
-        "Down because of it: db. Requests to https://blog_web.test, https://shop_web.test may fail"
+        "Requests to https://blog_web.test, https://shop_web.test may fail, as they depend on a service that is down. "
+        "Down because of it: db."
     )
     (alert,) = cluster.alerts(_SERVICES_OF_SHOP)
     assert alert.reason == "Requests to https://shop_web.test may fail, as they depend on a service that is down."
@@ -101,7 +102,8 @@ def test_a_site_is_down_once_it_fails_and_only_if_it_needs_the_node(cluster):
     cluster.answer_errors("moved")
     assert cluster.told(200).count("node_down n2") == 1
     alerts = cluster.alerts()
-    assert alerts[0].reason.startswith("Down because of it: https://shop.test and db, shop. ")
+    assert alerts[0].reason.startswith("Visitors of https://shop.test get errors. ")
+    assert "Down because of it: db, shop. " in alerts[0].reason
     assert [(alert.subject, alert.cause_id) for alert in alerts] == [
         ("n2", ""),
         ("shop", "node_down/n2"),
@@ -189,7 +191,8 @@ def test_who_cannot_see_the_node_sees_only_the_own_consequences(cluster):
     (problem,) = shown_problems(cluster.findings(), _SERVICES_OF_SHOP).problems
     assert (problem.kind, problem.cause_id) == ("no_node", "")
     (alert,) = cluster.alerts(_SERVICES_OF_SHOP)
-    assert (alert.title, alert.reason) == ("A node is down", "Down because of it: https://shop_web.test and shop_web.")
+    assert alert.title == "A node is down"
+    assert alert.reason == "Visitors of https://shop_web.test get errors. Down because of it: shop_web."
     assert "blog" not in str(alert)
 
 
@@ -198,7 +201,7 @@ def test_many_consequences_hide_no_other_outage_and_make_no_long_text():
     problems = [Problem(kind="node_down", node_id=node, down_services=names) for node in ("n1", "n2")]
     problems += [Problem(kind="no_node", service_id=name, cause_id="node_down/n1") for name in names]
     assert shown_problems(worst_first(map(found, problems)), EVERYTHING).problems[-1].node_id == "n2"
-    assert len(full_reason(problems[0])) < 200
+    assert len(full_reason(Alert(kind="node_down", down_services=names))) < 200
 
 
 def test_the_alerts_of_a_crash_loop_lead_to_a_recent_log(cluster):

@@ -15,9 +15,12 @@ from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.alerts.routes import routes_without_tasks
 from swarm_manager.core.data.shown_names import has_shown_names, spell_out
 from swarm_manager.core.overview.channels import failing_channels
-from swarm_manager.core.overview.outages import OF_MISSING_TASKS, explained
+from swarm_manager.core.overview.down_names import copy_names
+from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.picture import Picture
+from swarm_manager.core.overview.problem_kinds import OF_MISSING_TASKS
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+from swarm_manager.core.overview.repairs import with_repairs
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -48,7 +51,7 @@ def conditions(picture: Picture) -> dict[str, Alert]:
         return problem.node_id in planned
 
     findings = (
-        *picture.findings,
+        *picture.unexplained,
         *routes_without_tasks(picture),
         *_missing_replicas(picture),
         *_filling_disks(view),
@@ -56,7 +59,7 @@ def conditions(picture: Picture) -> dict[str, Alert]:
     )
     return {
         problem.id: _alert(view, problem, scope)
-        for problem, scope in explained(view, findings, picture.moment.wall_ahead_ns)
+        for problem, scope in with_repairs(view, explained(view, findings, picture.moment.wall_ahead_ns))
         if problem.kind not in _NO_ALERTS and (problem.id in is_open or not is_explained(problem))
     }
 
@@ -85,11 +88,18 @@ def _alert(view: View, problem: Problem, scope: Scope) -> Alert:
         reason=plain_line(reason),
         remedy=plain_line(f"{problem.remedy.action} {sentence(problem.remedy.cli)}"),
     )
-    if cluster_version(view.cluster) >= Release(0, 4):  # a manager of 0.3 would show these to everyone
+    version = cluster_version(view.cluster)
+    if version >= Release(0, 4):  # a manager of 0.3 would show these to everyone
         alert.log_task_id, alert.cause_id = problem.log_task_id, problem.cause_id
-        alert.down_services[:] = alert.told_services[:] = problem.down_services
+    if version >= Release(0, 5):  # one of 0.4 knows only the names of a lost node, and sends nothing late
+        copy_names(problem, alert)
+        if problem.cause_id:
+            alert.is_held_back = True
+    elif version >= Release(0, 4) and problem.kind == "node_down":
+        alert.down_services[:] = problem.down_services
         alert.down_sites.update(problem.down_sites)
         alert.dependent_sites.update(problem.dependent_sites)
+    alert.told_services[:] = alert.down_services
     return alert
 
 

@@ -5,12 +5,13 @@ a notice, which stays in the state until every channel has it.  So a new leader 
 Only the time for which a condition has differed from the state is not stored: a new leader counts it again.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from itertools import product
 
 from swarm_api.alert_state_pb2 import Alert, AlertChannel, Alerting, Notice
 
+from swarm_manager.core.alerts.consequences import channels_for_people, is_spoken_for
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -71,13 +72,35 @@ def advanced(stored: Alerting, holding: Mapping[str, Alert], lasted_s: Mapping[s
         if lasted_s.get(alert.id, -1) >= _DELAYS_S.get(alert.kind, _USUAL_DELAYS_S)[0] and _has_room(new, alert):
             new.open.append(alert)
             new.open[-1].began_s = wall_s
-    for alert in new.open:
-        if not alert.announced and alert.id in holding and not is_silenced(new, alert):
-            alert.announced = True
-            add_notice(new, alert)
+    _announce(new, holding, wall_s)
     del new.ended[:-_MAX_ENDED]
     drop_delivered(new)
     return new
+
+
+def _announce(alerting: Alerting, holding: Mapping[str, Alert], wall_s: int) -> None:
+    """Send what is new, and what was held back for a cause that no longer speaks for it."""
+    unsent = (alert for alert in alerting.open if alert.is_held_back or not alert.announced)
+    due = [alert for alert in unsent if alert.id in holding and not is_silenced(alerting, alert)]
+    causes = _causes(alerting, holding, {alert.cause_id for alert in due})
+    for alert in due:
+        is_held_back = alert.is_held_back and is_spoken_for(alert, causes, alerting, wall_s)
+        if not is_held_back:
+            alert.ClearField("is_held_back")
+        if not alert.announced:
+            alert.announced = True
+            add_notice(alerting, alert, spared=channels_for_people(alerting) if is_held_back else ())
+        elif not is_held_back:
+            informed = [channel.name for channel in alerting.channels if channel.name not in alert.unseen_by]
+            add_notice(alerting, alert, spared=informed)
+            del alert.unseen_by[:]
+
+
+def _causes(alerting: Alerting, holding: Mapping[str, Alert], ids: set[str]) -> dict[str, Alert]:
+    """Return the alerts with these ids that were sent, or are about to be."""
+    known = {key: holding[key] for key in ids if key in holding and _has_room(alerting, holding[key])}
+    known.update((alert.id, alert) for alert in alerting.open if alert.id in ids)
+    return {key: alert for key, alert in known.items() if not is_silenced(alerting, alert)}
 
 
 def _has_room(alerting: Alerting, alert: Alert) -> bool:
@@ -93,10 +116,10 @@ def is_silenced(alerting: Alerting, alert: Alert) -> bool:
     )
 
 
-def add_notice(alerting: Alerting, alert: Alert) -> None:
-    """Queue the alert, as it is now, for the channels."""
+def add_notice(alerting: Alerting, alert: Alert, spared: Iterable[str] = ()) -> None:
+    """Queue the alert, as it is now, for the channels that are not spared. Its end goes to those that know of it."""
     if not alert.ended_s:
-        del alert.unseen_by[:]
+        alert.unseen_by[:] = spared
     alerting.last_notice += 1
     alerting.notices.add(number=alerting.last_notice, alert=alert)
 

@@ -33,8 +33,10 @@ def _permitted(stored: Alert, allowed: Grants) -> Alert | None:
     if not may_read_logs(allowed, alert.subject):
         alert.log_task_id = ""
     sees_subject = Scope(alert.subject_kind, alert.subject).admits(allowed)
+    if not sees_subject and alert.kind != "node_down":
+        return None
     if not sees_subject:  # services that wait for a node have no alert but the node's
         alert.title = "A node is down"
         alert.subject = alert.subject_kind = alert.reason = alert.remedy = ""
-    show_permitted_names(alert, allowed)
+    show_permitted_names(alert, allowed, alert.subject)
     return alert if sees_subject or alert.down_services or alert.dependent_sites else None

@@ -7,6 +7,7 @@ from swarm_api.alert_state_pb2 import Alert, AlertChannel, Notice
 
 from swarm_manager.core.alerts.formats import post_for
 from swarm_manager.core.alerts.messages import Message
+from swarm_manager.core.overview.down_names import copy_names
 from swarm_manager.core.state.objects import copy_of
 
 _SHORT_TITLE_LETTERS = 120
@@ -34,9 +35,7 @@ def shortened(message: Message) -> Message:
         alert.title = f"{alert.title[:_SHORT_TITLE_LETTERS]}…"
     alert.reason = "Shortened for this channel."
     alert.remedy = _WHERE_TO_READ
-    alert.ClearField("down_services")
-    alert.ClearField("down_sites")
-    alert.ClearField("dependent_sites")
+    copy_names(Alert(), alert)
     return replace(message, notices=[notice])
 
 

@@ -11,6 +11,12 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import is_folder
+from swarm_api.types_pb2 import (
+    ERROR_REASON_BACKUP_DAMAGED,
+    ERROR_REASON_BACKUP_TARGET,
+    ERROR_REASON_UNSPECIFIED,
+    ErrorReason,
+)
 
 from swarm_manager.core.backups.doubts import accept, follow_copy, has_other_data
 from swarm_manager.core.backups.inner_volumes import outer_data
@@ -110,10 +116,14 @@ def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s:
     series.ClearField("run")
 
 
-def fail(series: BackupSeries, why: str, now_s: int, *, met_damage: bool = False) -> None:
+def fail(
+    series: BackupSeries, why: str, now_s: int, reason: "ErrorReason.ValueType" = ERROR_REASON_UNSPECIFIED
+) -> None:
     """End the run without a backup."""
     error, failures = why[:MAX_PROBLEM_LENGTH], series.last.failures + 1
     series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=now_s, error=error, failures=failures))
-    if met_damage:
+    if reason == ERROR_REASON_BACKUP_DAMAGED:
         series.last.met_damage = True
+    elif reason == ERROR_REASON_BACKUP_TARGET:
+        series.last.target_failed = True
     series.ClearField("run")

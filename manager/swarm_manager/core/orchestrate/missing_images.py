@@ -54,10 +54,15 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
 
 def awaited_image(view: View, service: Service) -> str:
     """Say whose image the service's update waits for, as a sentence; empty if for none."""
-    for other in _awaited_services(view, service):
-        if _is_still_stuck(view, other):
-            return f"Waits for the image {other.spec.task.container.image} of service {name_of(other)}."
-    return ""
+    other = service_without_image(view, service)
+    if other is None:
+        return ""
+    return f"Waits for the image {other.spec.task.container.image} of service {name_of(other)}."
+
+
+def service_without_image(view: View, service: Service) -> Service | None:
+    """Return the service for whose image this one's update waits."""
+    return next((other for other in _awaited_services(view, service) if _is_still_stuck(view, other)), None)
 
 
 def rolled_back_without_image(view: View, service: Service) -> str:

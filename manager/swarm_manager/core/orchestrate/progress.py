@@ -8,6 +8,7 @@ The verdict does not rely on the planner having seen the latest change: it is tr
 """
 
 from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job, is_stopped
@@ -36,7 +37,7 @@ from swarm_manager.core.orchestrate.rebalance import rebalance_waits_for
 from swarm_manager.core.orchestrate.reconciler import Slot, Test, created_ns, is_end_awaited, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
-from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.orchestrate.start_order import blocking_service, update_waits_for
 from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
 from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
@@ -72,14 +73,20 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
     rules, tasks = NodeRules(service), view.tasks_of_service(service_id).values()
     wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):
-        return _of_job(view, service, wanted, max(now_ns, view.clock_ns))
-    found = _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
+        return _noting_blocker(view, service, _of_job(view, service, wanted, max(now_ns, view.clock_ns)))
+    found = _noting_blocker(view, service, _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns))
     if found.verdict == found.VERDICT_CONVERGED and (reason := wrong_target(view, service)):
         found.verdict, found.reason = found.VERDICT_FAILED, reason
     if found.verdict == found.VERDICT_CONVERGED:
         found.anonymous_targets.extend(anonymous_targets(wanted))
         found.unsent_files.extend(sorted({path for task in wanted for path in task.status.container.unsent_files}))
         found.folder_warnings.extend(folder_warnings(view, wanted))
+    return found
+
+
+def _noting_blocker(view: View, service: Service, found: ServiceProgress) -> ServiceProgress:
+    if found.verdict == found.VERDICT_WAITING and (blocker := blocking_service(view, service)) is not None:
+        found.blocked_by = name_of(blocker)
     return found
 
 

@@ -9,7 +9,7 @@ starting.  Nor must a later deploy that failed, so they take any version of a de
 A task on a node that is down counts for neither rule, and one that may have ended unnoticed is asked (`roll_call`).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
@@ -27,7 +27,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
 from swarm_manager.core.orchestrate.jobs import job_progress
-from swarm_manager.core.orchestrate.missing_images import awaited_image
+from swarm_manager.core.orchestrate.missing_images import awaited_image, service_without_image
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.roll_call import RollCall
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
@@ -104,6 +104,48 @@ def update_waits_for(view: View, service: Service) -> str:
     awaited = (need for need in service.spec.depends_on if not does_without(view, service, need))
     reason = taken_back(view, service) or awaited_image(view, service) or _first_missing(view, awaited)
     return reason or unproven_dependency(view, service)
+
+
+def blocking_service(view: View, service: Service) -> Service | None:
+    """Return the failed service for which this one's update or first tasks wait, also by way of others."""
+    seen = {service.id}
+    unvisited = [service]
+    while unvisited:
+        waiting = unvisited.pop()
+        is_updating = waiting.update_status.state == UpdateStatus.STATE_UPDATING
+        if is_updating and (stuck := service_without_image(view, waiting)) is not None:
+            return stuck
+        for needed in _awaited_dependencies(view, waiting):
+            if needed.update_status.failed or _is_failing(view, needed):
+                return needed
+            if needed.id not in seen:
+                seen.add(needed.id)
+                unvisited.append(needed)
+    return None
+
+
+def _awaited_dependencies(view: View, service: Service) -> Iterator[Service]:
+    """Yield the dependencies without which the service's present release does not start."""
+    if not service.spec.depends_on or _is_rolling_back(service):
+        return
+    if is_admitted(service, service.spec) and not service.rollout.stalled:
+        return
+    for dependency in service.spec.depends_on:
+        needed = view.referred_to(SERVICE, dependency.service)
+        if needed is None or does_without(view, service, dependency):
+            continue
+        if _missing(view, dependency, bool, any_version=False):
+            yield needed
+
+
+def _is_failing(view: View, service: Service) -> bool:
+    """Say whether the service has failed for good, or the latest try of a slot has."""
+    if is_job(service.spec):
+        return job_progress(view, service).failed > 0
+    present = {task.id: task for task in _present_run(view, service)}
+    wanted = filter(is_wanted, present.values())
+    latest = (present.get(task.replaces, task) if is_live(task) else task for task in wanted)
+    return any(is_failure(task.status) for task in latest)
 
 
 def _is_replacement(view: View, task: Task) -> bool:

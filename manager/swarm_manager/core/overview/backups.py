@@ -1,14 +1,21 @@
 """What is wrong with backups: problems for the overview, and the data without a backup for `doctor`."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.doctor_pb2 import Check
 from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.backups.policies import Covered, covered_copies, paths_without_target, services_with_data
+from swarm_manager.core.backups.policies import (
+    Covered,
+    covered_copies,
+    paths_without_target,
+    services_with_data,
+    target_of,
+)
 from swarm_manager.core.backups.verdict import (
     ADD_TARGET,
     CHECK_AGAIN,
@@ -29,12 +36,11 @@ _MAX_NAMED = 20
 
 def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
     """Yield the problems of targets, and those among the faults of each series."""
+    copies = covered_copies(view) if view.backup_series else []
+    refused = _refused_by_targets(view, copies)
     for target in view.backup_targets.values():
-        if target.state.error:
-            name = name_of(target)
-            title = f"The backup of the cluster's state to {name} failed"
-            problem = _problem("backup_failed", title, sentence(target.state.error), f"backups target sync {name}")
-            yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id)
+        if problem := _of_target(target, refused.get(target.id, [])):
+            yield found(problem, Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
         if target.check.error:
             title = f"The cluster's state in {name_of(target)} failed its check"
             fault = Fault("check failed", target.check.error, CHECK_AGAIN, kind=CHECK_FAILED, title=title)
@@ -45,14 +51,48 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
         if not service.pending_delete and (paths := paths_without_target(view, service.spec)):
             without_target.add(name_of(service))
             yield found(_without_target(name_of(service), paths), Scope(VOLUME.noun, name_of(service)), service.id)
-    copies = covered_copies(view) if view.backup_series else []
+    failing_targets = {series.id: target_id for target_id, failed in refused.items() for series in failed}
     by_series = {covered.series.id: covered for covered in copies if covered.series}
     for series in view.backup_series.values():
         covered = by_series.get(series.id)
         for fault in verdict_of(view, series, covered, wall_s, zones).faults:
             is_repeated = fault.state == NO_TARGET and covered and covered.service in without_target
             if _is_problem(fault, covered) and not is_repeated:
-                yield found(_of_fault(fault), Scope(VOLUME.noun, series.spec.owner), series.id)
+                problem = _of_fault(fault)
+                problem.cause_id = _cause_of(fault, series, failing_targets.get(series.id, ""))
+                yield found(problem, Scope(VOLUME.noun, series.spec.owner), series.id)
+
+
+def _refused_by_targets(view: View, copies: Iterable[Covered]) -> dict[str, list[BackupSeries]]:
+    """Return the series whose latest backups failed because of their targets, by the ids of those."""
+    refused: dict[str, list[BackupSeries]] = {}
+    for covered in copies:
+        if not (covered.series and covered.series.last.target_failed and covered.policy):
+            continue
+        if target := target_of(view, covered.policy):
+            refused.setdefault(target.id, []).append(covered.series)
+    return refused
+
+
+def _of_target(target: BackupTarget, refused: Sequence[BackupSeries]) -> Problem | None:
+    """Return one problem for a target, whichever backup has met its fault first."""
+    name = name_of(target)
+    if refused:
+        latest = max(refused, key=lambda series: (series.last.ended_s, series.id))
+        problem = _problem("backup_failed", f"Backups to {name} fail", sentence(latest.last.error), "backups run")
+        problem.remedy.action = "Repair the target, and back up again."
+        return problem
+    if target.state.error:
+        title = f"The backup of the cluster's state to {name} failed"
+        return _problem("backup_failed", title, sentence(target.state.error), f"backups target sync {name}")
+    return None
+
+
+def _cause_of(fault: Fault, series: BackupSeries, failing_target_id: str) -> str:
+    """Return the id of the problem of which this fault of a series is a consequence; empty if of none."""
+    if failing_target_id and fault.kind in ("backup_failed", "backup_overdue", "backup_prune_failed"):
+        return f"backup_failed/{failing_target_id}"
+    return f"backup_failed/{series.id}" if fault.kind == "backup_overdue" and series.last.error else ""
 
 
 def backup_check(view: View, copies: Iterable[Covered], wall_s: int = 0, zones: Zones = only_utc) -> Check:
@@ -105,6 +145,7 @@ def _of_images(target: BackupTarget) -> Iterator[Finding]:
         if image.error and not (image.snapshot_id or target.read_only):
             title, reason = f"The backup of an image to {name} failed", sentence(image_status(target, image).warning)
             problem = _problem("backup_failed", title, reason, f"backups target sync {name}")
+            problem.cause_id = f"backup_failed/{target.id}"  # if the target has that problem
             yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id + image.name + image.platform)
 
 

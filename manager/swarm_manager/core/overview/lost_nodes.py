@@ -1,4 +1,4 @@
-"""Which services wait for a lost node, and which others need those."""
+"""Which services wait for a lost node or a full disk, and which others need those."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
 from swarm_manager.core.data.homes import homes
+from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -27,6 +28,20 @@ def waiting_services(view: View, lost: set[str]) -> dict[str, set[str]]:
         if is_wanted(task) and is_live(task) and task.service_id in view.services:
             for node_id in lost.intersection(_awaited_nodes(view, task)):
                 waiting[node_id].add(task.service_id)
+    return waiting
+
+
+def waiting_for_space(view: View, unplaced: set[str], node_id: str) -> set[str]:
+    """Return those of these services with a task that fits this node, and only nodes whose disks are full."""
+    waiting: set[str] = set()
+    for task in view.unassigned.values():
+        if task.service_id not in unplaced or task.service_id in waiting:
+            continue
+        rules = NodeRules(view.services[task.service_id])
+        with_data = set(view.facts).intersection(*(node_ids for _, node_ids in homes(view, task)))
+        fitting = {key for key in with_data if not view.facts[key].refusal and rules.admit(view.nodes[key])}
+        if node_id in fitting and all(view.facts[key].has_full_disk for key in fitting):
+            waiting.add(task.service_id)
     return waiting
 
 

@@ -158,7 +158,7 @@ def _absence(node: Node, name: str) -> Problem:
             problem.severity = SEVERITY_ERROR
         remedy = Remedy(
             action=f"Check its power, network and daemon; it rejoins by itself. If it is gone for good, {removal}.",
-            cli=f"run 'swarm-cli doctor' on {name}",
+            cli=f"'swarm-cli node ps {name}' lists its tasks",
         )
     problem.remedy.CopyFrom(remedy)
     return problem

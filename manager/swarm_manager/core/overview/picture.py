@@ -93,6 +93,7 @@ class Picture:
     unquiet: Mapping[str, Part] = field(default_factory=dict)  # those of `services` that are not quiet
     review: Review = field(default_factory=Review)
     findings: Sequence[Finding] = ()  # of all parts and the warnings, the worst first
+    unexplained: Sequence[Finding] = ()  # the same, before they were joined into incidents
     review_at_ns: int = 0
     due_ns: int = 0
 
@@ -127,7 +128,8 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
         elif service_id in services:
             services = services.delete(service_id)
     of_parts = (finding for parts in (nodes, unquiet) for part in parts.values() for finding in part.findings)
-    findings = with_repairs(view, explained(view, [*warnings, *of_parts], wall_ahead_ns))
+    unexplained = [*warnings, *of_parts]
+    findings = with_repairs(view, explained(view, unexplained, wall_ahead_ns))
     return Picture(
         moment=moment,
         cluster=moment.encoded(OverviewChange(cluster=cluster_row(view, managers))),
@@ -137,6 +139,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
         unquiet=unquiet,
         review=review,
         findings=before.findings if findings == before.findings else findings,
+        unexplained=unexplained,
         review_at_ns=review_at_ns,
         due_ns=min([review_at_ns, *(part.due_ns for part in unquiet.values())]),
     )

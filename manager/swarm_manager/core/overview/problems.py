@@ -46,6 +46,12 @@ def found(problem: Problem, scope: Scope = EVERYONE, cause: str = "") -> Finding
     return Finding(problem, scope)
 
 
+def blame(cause: Problem, problem: Problem) -> None:
+    """Make a problem the consequence of another, unless it has a cause already."""
+    if not problem.cause_id and problem.id not in (cause.id, cause.cause_id):
+        problem.cause_id = cause.id
+
+
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     """Rank the findings. Among equals, the cluster comes first, then nodes, then services."""
 
@@ -73,7 +79,7 @@ def shown_problems(findings: Iterable[Finding], allowed: Grants) -> Problems:
 
 def _permitted(finding: Finding, allowed: Grants) -> Problem:
     problem = copy_of(finding.problem)
-    show_permitted_names(problem, allowed)
+    show_permitted_names(problem, allowed, finding.scope.name)
     if not may_read_logs(allowed, finding.scope.name):
         problem.log_task_id = ""
     del problem.repairs[:]

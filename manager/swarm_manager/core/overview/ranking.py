@@ -34,8 +34,8 @@ def _urgency(problem: Problem | Alert) -> list[bool]:
     marks = (
         problem.kind == "quorum_lost",
         is_error,
-        bool(problem.down_services),
+        problem.kind == "node_down" and bool(problem.down_services),
         problem.kind in _OF_MACHINES,
-        problem.kind in _OF_SERVICES,
+        problem.kind in _OF_SERVICES or bool(problem.down_services),
     )
     return [not mark for mark in marks]

@@ -10,7 +10,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.overview_pb2 import Problem, Repair
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_REJECTED
+from swarm_api.types_pb2 import TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.backups.policies import Covered, covered_copies
 from swarm_manager.core.backups.restore_places import is_away
@@ -19,7 +19,8 @@ from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.orchestrate.spec_changes import last_usable_spec
 from swarm_manager.core.orchestrate.stack_outcome import way_back
-from swarm_manager.core.overview.outages import OF_CRASHES
+from swarm_manager.core.overview.failed_releases import is_pause_by_user
+from swarm_manager.core.overview.problem_kinds import OF_CRASHES
 from swarm_manager.core.overview.problems import Finding
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.schedule.ways_out import nodes_to_activate
@@ -72,8 +73,27 @@ def with_repairs(view: View, findings: Iterable[Finding]) -> list[Finding]:
     for finding in findings:
         problem = copy_of(finding.problem)
         problem.repairs.extend(chooser.repairs_of(problem))
+        if problem.kind == "node_down" and problem.repairs:
+            problem.remedy.CopyFrom(_restore_of(problem.repairs[0].target))
+        elif is_pause_by_user(view, problem):
+            problem.remedy.CopyFrom(_resumption_of(name_of(view.services[problem.service_id])))
+            problem.repairs.sort(key=lambda repair: repair.action != Repair.ACTION_RESUME_UPDATE)
         completed.append(finding._replace(problem=problem))
     return completed
+
+
+def _restore_of(node: str) -> Remedy:
+    return Remedy(
+        action=f"If {node} does not come back soon, restore its data from their backups on other nodes.",
+        cli=f"run 'swarm-cli backups restore --from-node {node}'",
+        rpc="RestoreBackups",
+        target=node,
+    )
+
+
+def _resumption_of(service: str) -> Remedy:
+    cli = f"run 'swarm-cli service resume {service}'"
+    return Remedy(action="Resume it when you are ready.", cli=cli, rpc="UpdateService", target=service)
 
 
 def alert_repairs(alerts: Iterable[Alert]) -> dict[str, Repair]:

@@ -50,10 +50,11 @@ def service_problems(
         troubles = [trouble for trouble in troubles if trouble.cause is not Cause.TASK_FAILED]
     for cause in Cause:
         if hit := [trouble for trouble in troubles if trouble.cause is cause]:
-            yield _of_tasks(view, min(hit, key=lambda trouble: slot_key(trouble.task)), len(hit) - 1)
+            problem = _of_tasks(view, min(hit, key=lambda trouble: slot_key(trouble.task)), len(hit) - 1)
+            yield _noting_outage(view, service, troubles, problem)
     falls_back = progress.verdict == progress.VERDICT_WAITING and service.update_status.failed
     if progress.verdict == progress.VERDICT_UPDATE_PAUSED or falls_back:
-        yield _paused_update(view, service, progress.reason)
+        yield _noting_outage(view, service, troubles, _paused_update(view, service, progress.reason))
     elif service.update_status.blocked_by:
         yield _blocked_update(service)
     elif now_ns < rollback_news_ends_ns(service):
@@ -67,6 +68,15 @@ def rollback_news_ends_ns(service: Service) -> int:
     if is_rollback and service.spec_changed_by == AUTOMATIC_ROLLBACK:
         return ns(update.started_at) + _ROLLBACK_IS_NEWS_NS
     return 0
+
+
+def _noting_outage(view: View, service: Service, troubles: Sequence[Trouble], problem: Problem) -> Problem:
+    """Name the service as down if no task works. One that crashes in a loop serves only for moments."""
+    troubled = {trouble.task.id for trouble in troubles}
+    others = (task for task in view.tasks_of_service(service.id).values() if task.id not in troubled)
+    if not any(map(view.is_ready, others)):
+        problem.down_services.append(name_of(service))
+    return problem
 
 
 def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
@@ -88,8 +98,7 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
         problem.log_task_id = first.task.id
     problem.remedy.action = _after_failure(first.attempts[0]) if first.attempts else _end_of_wait(view, first)
     service = first.task.service_annotations.name
-    if first.cause is Cause.TASK_FAILED and (back := way_back(view, view.services[first.task.service_id])):
-        back.action = f"{problem.remedy.action} {back.action}"
+    if first.attempts and (back := way_back(view, view.services[first.task.service_id])):
         problem.remedy.CopyFrom(back)
     elif first.cause is Cause.TASK_FAILED:
         problem.remedy.action += " It is not tried again until you update or restart the service."
@@ -159,13 +168,13 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
     if update.state == UpdateStatus.STATE_ROLLBACK_PAUSED:
         what, action, command = "rollback", "Deploy a version that works, or resume the rollback.", "resume"
     else:
-        what, action, command = "update", "Roll it back, deploy a corrected version, or resume it.", "rollback"
+        what, action, command = "update", "Roll it back, or deploy a corrected version.", "rollback"
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
     notes = failure_notes(view, service) if update.failed else ()
     return Problem(
         kind="update_paused",
         severity=SEVERITY_WARNING,
-        title=f"The {what} of {name} is paused",
+        title=f"The {what} of {name} {'has failed' if update.failed else 'is paused'}",
         reason=" ".join((sentence(reason), *notes)),
         remedy=way_back(view, service) or alone,
         log_task_id=_with_log(view, failures),

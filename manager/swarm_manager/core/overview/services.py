@@ -51,7 +51,8 @@ def _troubled(service: Service, progress: ServiceProgress, worst: Problem) -> Ju
     if progress.verdict == progress.VERDICT_UPDATE_PAUSED:
         return Judgement(severity=worst.severity, state="update paused", reason=sentence(progress.reason))
     state = _STATE_OF_PROBLEM.get(worst.kind, worst.kind.replace("_", " "))
-    state = _UNDER_WAY.get(service.update_status.state, state)
+    if worst.kind != "update_blocked":
+        state = _UNDER_WAY.get(service.update_status.state, state)
     return Judgement(severity=worst.severity, state=state, reason=f"{worst.title}. {worst.reason}")
 
 
@@ -63,6 +64,9 @@ def _untroubled(service: Service, progress: ServiceProgress) -> Judgement:
         return Judgement(severity=SEVERITY_NONE, state=_AT_REST[progress.verdict], reason=reason)
     if progress.verdict == progress.VERDICT_FAILED:  # a task was stopped, and its replacement is not planned yet
         return Judgement(severity=SEVERITY_WARNING, state="failed", reason=reason)
+    if progress.blocked_by:
+        reason = f"It is blocked, because {progress.blocked_by} has failed. {reason}".rstrip()
+        return Judgement(severity=SEVERITY_WARNING, state="blocked", reason=reason)
     if is_job(service.spec) and progress.running:
         return Judgement(severity=SEVERITY_BUSY, state="running", reason=reason)
     if progress.verdict == progress.VERDICT_WAITING:

@@ -4,6 +4,7 @@ A task is judged together with those before it in its slot. So a crash loop has 
 container waits, starts, runs or has just ended, until a task has outlived its probation (`orchestrate/progress.py`).
 """
 
+from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
@@ -34,6 +35,7 @@ from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.task_notes import with_note
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.overview.problems import sentence
+from swarm_manager.core.releases import release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -169,21 +171,29 @@ class TaskJudge:
             return ()
         attempts: list[Task] = []
         earlier = self._view.tasks.get(task.replaces) if is_live(task) else task
-        while earlier is not None and len(attempts) < _MAX_ATTEMPTS and self._ended_badly(earlier):
+        is_of_other_release = self._other_release_test(task)
+        while earlier is not None and len(attempts) < _MAX_ATTEMPTS:
+            if is_of_other_release(earlier) or not self._ended_badly(earlier):
+                break
             attempts.append(earlier)
             earlier = self._view.tasks.get(earlier.replaces)
         if attempts and task.status.state == TASK_STATE_RUNNING:
-            trial_ns = probation_ns(self._view, task, self._is_outdated)
+            trial_ns = probation_ns(self._view, task, is_of_other_release)
             if attempts[0].status.state == TASK_STATE_COMPLETE:
                 trial_ns = STABLE_AFTER_CRASH_NS
             if self._has_passed(running_since_ns(task) + trial_ns):
                 return ()
         return tuple(attempts)
 
+    def _other_release_test(self, task: Task) -> Callable[[Task], bool]:
+        """Only the present release is judged, or an earlier one that is started again while the update is stalled."""
+        if not (self._service.rollout.stalled and is_live(task) and self._is_outdated(task)):
+            return self._is_outdated
+        release = release_of_task(task)
+        return lambda other: release_of_task(other) != release
+
     def _ended_badly(self, task: Task) -> bool:
-        """Say whether a task of the present spec failed, or exited at once although it should keep running."""
-        if self._is_outdated(task):
-            return False
+        """Say whether a task failed, or exited at once although it should keep running."""
         if task.status.state != TASK_STATE_COMPLETE:
             return is_failure(task.status)
         return not (self._is_job or self._progress.finished) and lifetime_ns(task) < STABLE_AFTER_CRASH_NS

@@ -46,7 +46,7 @@ export function Sidebar() {
 function SectionLink({ section }: { section: Section }) {
   const isCurrent = section.href === `/${address.value.pathname.split("/")[1]}`;
   const found = section.href === "/" ? problems.value : undefined;
-  const count = found ? found.problems.length + found.leftOut : 0;
+  const count = found ? found.problems.filter(({ causeId }) => !causeId).length + found.leftOut : 0;
   return (
     <a href={section.href} aria-current={isCurrent ? "page" : undefined}>
       <section.icon size={16} />

@@ -17,14 +17,21 @@ interface Offer {
 
 const loadDialog = async () => (await import("./RepairDialog")).RepairDialog;
 
+/** Return the repairs that this page knows and the user may do, each once. */
+export function offered(repairs: Repair[]): Repair[] {
+  const allowed = repairs.filter((repair) => {
+    const offer = offerOf(repair);
+    return offer && may({ name: offer.rpc }, repair.owner || undefined);
+  });
+  const firstLike = ({ action, target }: Repair) =>
+    allowed.find((other) => other.action === action && other.target === target);
+  return allowed.filter((repair) => firstLike(repair) === repair);
+}
+
+/** The button of the recommended repair. */
 export function Repairs({ repairs }: { repairs: Repair[] }) {
-  return (
-    <>
-      {repairs.map((repair, index) => (
-        <RepairButton key={`${repair.action} ${repair.target}`} repair={repair} isLikeliest={index === 0} />
-      ))}
-    </>
-  );
+  const [first] = offered(repairs);
+  return first ? <RepairButton repair={first} isLikeliest /> : null;
 }
 
 export function RepairButton({ repair, isLikeliest }: { repair: Repair; isLikeliest?: boolean }) {

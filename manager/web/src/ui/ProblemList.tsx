@@ -1,9 +1,9 @@
-import type { Problem } from "@proto/overview_pb";
+import type { Problem, ServiceRow } from "@proto/overview_pb";
 import { ChevronDown } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { may, nodes, problems, services } from "@/api/overview";
 import { address, path } from "@/app/router";
-import { Repairs } from "@/repairs/Repairs";
+import { offered, RepairButton } from "@/repairs/Repairs";
 import { Button } from "./buttons";
 import { counted } from "./format";
 import { Notice } from "./notices";
@@ -19,18 +19,19 @@ interface ProblemListProps {
   brief?: boolean;
 }
 
-interface Group {
+/** A problem without a cause, and those that follow from it. */
+interface Incident {
   cause: Problem;
   consequences: Problem[];
   /** False if it is shown only for its consequences. */
   isSelected: boolean;
 }
 
-/** What is wrong, with reasons and remedies, in the manager's order. */
+/** What is wrong, one card for each incident, in the manager's order. */
 export function ProblemList({ about, brief }: ProblemListProps) {
   const [showsAll, setShowsAll] = useState(false);
   const [isUnfolded, setIsUnfolded] = useState(false);
-  const groups = groupsOf(problems.value?.problems ?? [], about ?? Boolean);
+  const groups = incidentsOf(about ?? Boolean);
   const worst = groups[0]?.cause;
   if (!worst) return null;
   const shown = showsAll ? groups : groups.slice(0, SHOWN_AT_FIRST);
@@ -52,7 +53,7 @@ export function ProblemList({ about, brief }: ProblemListProps) {
         </button>
       )}
       {shown.map((group) => (
-        <ProblemGroup key={group.cause.id} {...group} />
+        <IncidentCard key={group.cause.id} {...group} />
       ))}
       {hidden > 0 && (
         <Button small onClick={() => setShowsAll(true)}>
@@ -64,61 +65,96 @@ export function ProblemList({ about, brief }: ProblemListProps) {
   );
 }
 
-function groupsOf(all: Problem[], about: (problem: Problem) => boolean): Group[] {
+/** Selects the problems of these services, and those that block them. */
+export function concerning(rows: Pick<ServiceRow, "id" | "name">[]): (problem: Problem) => boolean {
+  return (problem) => rows.some(({ id, name }) => problem.serviceId === id || problem.blockedServices.includes(name));
+}
+
+/** Return the incidents that have a selected problem. */
+export function incidentsOf(about: (problem: Problem) => boolean): Incident[] {
+  const all = problems.value?.problems ?? [];
   const causes = all.filter((problem) => !problem.causeId);
-  const groups = causes.map((cause) => {
+  const incidents = causes.map((cause) => {
     const isSelected = about(cause);
     const consequences = all.filter((problem) => problem.causeId === cause.id && (isSelected || about(problem)));
     return { cause, consequences, isSelected };
   });
-  return groups.filter((group) => group.isSelected || group.consequences.length > 0);
+  return incidents.filter((incident) => incident.isSelected || incident.consequences.length > 0);
 }
 
-function ProblemGroup({ cause, consequences, isSelected }: Group) {
-  return (
-    <div>
-      <ProblemNotice problem={cause} />
-      {consequences.length > 0 && (
-        <details class="consequences-of-problem" open={!isSelected}>
-          <summary>{counted(consequences.length, "consequence")}</summary>
-          {consequences.map((problem) => (
-            <ProblemNotice key={problem.id} problem={problem} />
-          ))}
-        </details>
-      )}
-    </div>
-  );
-}
-
-function ProblemNotice({ problem }: { problem: Problem }) {
+/** What failed, what visitors get, and the recommended action. The rest is folded. */
+function IncidentCard({ cause, consequences, isSelected }: Incident) {
+  const [first] = offered(cause.repairs);
+  const repairs = offered([cause, ...consequences].flatMap((problem) => problem.repairs));
+  const alternatives = repairs.filter((repair) => repair !== first);
+  const folded = [
+    consequences.length > 0 && counted(consequences.length, "consequence"),
+    alternatives.length > 0 && counted(alternatives.length, "other action"),
+  ].filter(Boolean);
+  // What helps a service can be done on its page, except for certificates.
+  const command = cause.serviceId && cause.kind !== "route_certificate" ? "" : cause.remedy?.cli;
   const title = (
     <>
-      {problem.title}{" "}
-      {problem.since && (
+      {cause.title}{" "}
+      {cause.since && (
         <small aria-live="off">
-          <Ago at={problem.since} />
+          <Ago at={cause.since} />
         </small>
       )}
     </>
   );
-  // What helps a service can be done on its page, except for certificates.
-  const command = problem.serviceId && problem.kind !== "route_certificate" ? "" : problem.remedy?.cli;
-  const actions = linksOf(problem)
-    .filter(([, href]) => href !== address.value.pathname)
-    .map(([text, href]) => (
-      <Button key={text} small href={href}>
-        {text}
-      </Button>
-    ));
-  if (problem.repairs.length > 0) actions.unshift(<Repairs key="repairs" repairs={problem.repairs} />);
   return (
-    <Notice tone={toneOf(problem)} title={title} actions={actions.length > 0 && actions}>
-      <p>{problem.reason}</p>
+    <Notice tone={toneOf(cause)} title={title}>
+      {cause.impact && <p class="impact">{cause.impact}</p>}
+      <p>{cause.reason}</p>
       <p class="muted">
-        {problem.remedy?.action}
+        {cause.remedy?.action}
         {command && ` On the command line: ${command}.`}
       </p>
+      <div class="row incident-actions">
+        {first && <RepairButton repair={first} isLikeliest />}
+        <Links problem={cause} />
+      </div>
+      {folded.length > 0 && (
+        <details class="incident-details" open={!isSelected}>
+          <summary>{folded.join(", ")}</summary>
+          {consequences.map((problem) => (
+            <Consequence key={problem.id} problem={problem} />
+          ))}
+          <div class="row incident-actions">
+            {alternatives.map((repair) => (
+              <RepairButton key={`${repair.action} ${repair.target}`} repair={repair} />
+            ))}
+          </div>
+        </details>
+      )}
     </Notice>
+  );
+}
+
+function Consequence({ problem }: { problem: Problem }) {
+  return (
+    <div class="consequence">
+      <strong>{problem.title}</strong>
+      <p>{problem.reason}</p>
+      <div class="row incident-actions">
+        <Links problem={problem} />
+      </div>
+    </div>
+  );
+}
+
+function Links({ problem }: { problem: Problem }) {
+  return (
+    <>
+      {linksOf(problem)
+        .filter(([, href]) => href !== address.value.pathname)
+        .map(([text, href]) => (
+          <Button key={text} small href={href}>
+            {text}
+          </Button>
+        ))}
+    </>
   );
 }
 

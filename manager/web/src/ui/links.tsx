@@ -4,25 +4,31 @@ import { path } from "@/app/router";
 import { byName } from "./format";
 
 /** Hues in OKLCH. Red is missing, because it means a failure. */
-const HUES = [258, 160, 305, 75, 205, 345, 120];
-const hues = new Map<string, number | undefined>();
+const HUES = [258, 150, 305, 60, 205, 345, 100];
+/** Once all hues are taken, they come again in another shade. */
+const SECOND_SHADE = { "--service-solid": "var(--service-solid-2)", "--service-fill": "var(--service-fill-2)" };
+const colours = new Map<string, Record<string, string>>();
+const uses = new Map<number, number>();
 
 /** Return the style that gives the classes `swatch` and `service-text` the colour of the service with this name. */
 export function serviceColour(name: string): Record<string, string> {
-  if (!hues.has(name)) {
+  if (!colours.has(name)) {
     for (const service of [...byName(services.peek().values()), { name }]) {
-      if (!hues.has(service.name)) hues.set(service.name, chooseHue(service.name));
+      if (!colours.has(service.name)) colours.set(service.name, takeColour(service.name));
     }
   }
-  return { "--hue": String(hues.get(name)) };
+  return colours.get(name) ?? {};
 }
 
-/** The name chooses the hue, so that it survives a reload. While hues are free, no two services share one. */
-function chooseHue(name: string): number | undefined {
+/** Take one of the least used hues. The name chooses among them, so that the colour survives a reload. */
+function takeColour(name: string): Record<string, string> {
   const first = [...name].reduce((hash, letter) => (31 * hash + letter.charCodeAt(0)) % HUES.length, 0);
+  const usesOf = (hue: number) => uses.get(hue) ?? 0;
   const preferred = [...HUES.slice(first), ...HUES.slice(0, first)];
-  const taken = hues.size < HUES.length ? [...hues.values()] : [];
-  return preferred.find((hue) => !taken.includes(hue));
+  const hue = preferred.reduce((best, other) => (usesOf(other) < usesOf(best) ? other : best));
+  const shade = usesOf(hue) % 2 === 1 ? SECOND_SHADE : {};
+  uses.set(hue, usesOf(hue) + 1);
+  return { "--hue": String(hue), ...shade };
 }
 
 export function ServiceLink({ name }: { name: string }) {

@@ -19,8 +19,8 @@ from tests.unit.served_cluster import in_background, on_loop
 pytestmark = pytest.mark.long
 
 
-def problems_on_the_page(shop, subject):
-    """Return the texts of the problems that the page and alerts show the deployer."""
+def read_problems(shop):
+    """Return the problems that the page and alerts show the deployer."""
 
     async def read():
         page = OverviewReader()
@@ -30,7 +30,18 @@ def problems_on_the_page(shop, subject):
                 pass
         return page.problems
 
-    problems = in_background(read()).result()
+    return in_background(read()).result()
+
+
+def only_card(shop):
+    """Return the one problem without a cause. The fake nodes all differ from their records."""
+    problems = (problem for problem in read_problems(shop) if problem.kind != "machine_changed")
+    (card,) = (problem for problem in problems if not problem.cause_id)
+    return card
+
+
+def problems_on_the_page(shop, subject):
+    problems = read_problems(shop)
     return "\n".join(f"{problem.reason} {problem.remedy.cli}" for problem in problems if subject in problem.title)
 
 
@@ -41,6 +52,13 @@ def test_the_advice_after_a_failed_deploy_leads_back_to_the_old_release(shop_in,
     old = shop.images_of("shop_web")
     failed = shop.release(breaks=broken)
     assert failed.code == 1
+    card = only_card(shop)
+    assert card.title == f"The update of {broken} has failed"
+    assert card.impact == "Visitors of https://shop.localhost still get the earlier version."
+    if broken == "shop_migrate":
+        assert "Blocked, because shop_migrate has failed" in " ".join(shop.must("service ls").out.split())
+        for listing in ("ps", "stack ps shop", "service ps shop_web"):
+            assert "shop_web: Blocked, because shop_migrate has failed" in shop.must(listing).err
     said = failed.err if face == "up" else problems_on_the_page(shop, f"update of {broken}")
     first = next(line for line in commands_in(said) if line.split()[1] not in ("ps", "logs"))
     shop.must(first, DEPLOYER)
@@ -64,6 +82,15 @@ def test_the_advice_for_a_lost_node_restores_the_backups(shop_in, face, is_remov
             done = shop.run(f"{face} {service}", DEPLOYER)
             said = done.out + done.err
         restore_as_advised(shop, said, service)
+
+
+def test_the_problem_of_a_lost_node_itself_names_the_restore(shop_in):
+    shop = shop_in(NODE_DOWN)
+    card = only_card(shop)
+    shop.must(commands_in(card.remedy.cli)[0] + " --yes", DEPLOYER)
+    shop.cluster.run(120)
+    assert shop.cluster.running("shop_db")
+    assert shop.cluster.running("shop_receipts")
 
 
 @pytest.mark.parametrize(

@@ -38,9 +38,9 @@ const COLUMNS: Column<Row>[] = [
         {alert.causeId && "As a result: "}
         <strong>{alert.title}</strong>
         <div>{alert.reason}</div>
-        {!alert.endedS && <div class="muted">{alert.remedy}</div>}
+        {!alert.endedS && !alert.causeId && <div class="muted">{alert.remedy}</div>}
         <div class="row">
-          <Repairs repairs={alert.repairs ?? []} />
+          {!alert.causeId && <Repairs repairs={alert.repairs ?? []} />}
           <AlertLink alert={alert} />
         </div>
       </div>

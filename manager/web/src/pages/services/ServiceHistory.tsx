@@ -54,7 +54,7 @@ export function ServiceHistory({ row }: { row: ServiceRow }) {
 
 export function RollbackButton(target: Target) {
   return (
-    <DialogButton small label="Roll back">
+    <DialogButton small label={target.version ? `Return to version ${target.version}` : "Roll back the service"}>
       {(close) => <RollbackDialog {...target} onClose={close} />}
     </DialogButton>
   );

@@ -6,7 +6,7 @@ import { may, services } from "@/api/overview";
 import { path } from "@/app/router";
 import type { PageProps } from "@/app/routes";
 import { LogView } from "@/logs/LogView";
-import { Empty, Inspect, Judged, Loaded, Page, ProblemList, Tabs } from "@/ui";
+import { concerning, Empty, Inspect, Judged, Loaded, Page, ProblemList, Tabs } from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EventList } from "../events/EventList";
 import { Runs } from "../jobs/Runs";
@@ -46,8 +46,8 @@ export function ServicePage({ name, tab }: PageProps) {
       }
       actions={service && <ServiceActions row={row} service={service} />}
     >
-      <ProblemList about={(problem) => problem.serviceId === row.id} />
-      <UpdateNotice row={row} />
+      <ProblemList about={concerning([row])} />
+      <UpdateNotice row={row} offersRollback />
       <Tabs
         base={path("services", name)}
         current={tab}

@@ -1,4 +1,8 @@
-import { UpdateServiceRequest_Command as Command, Control } from "@proto/control_pb";
+import {
+  UpdateServiceRequest_Command as Command,
+  Control,
+  ServiceProgress_Verdict as Verdict,
+} from "@proto/control_pb";
 import { UpdateStatus_State as State } from "@proto/objects_pb";
 import type { ServiceRow } from "@proto/overview_pb";
 import { call } from "@/api/calls";
@@ -15,26 +19,23 @@ interface Phase {
 }
 
 const UNDER_WAY = { tone: "busy", button: "Pause", command: Command.PAUSE } as const;
-const PAUSED = { tone: "warning", button: "Resume", command: Command.RESUME } as const;
 const PHASES: Partial<Record<State, Phase>> = {
   [State.UPDATING]: { title: "Updating", ...UNDER_WAY },
-  [State.PAUSED]: { title: "Paused update of", ...PAUSED },
   [State.CANARY]: { title: "Canary of", tone: "busy", button: "Promote", command: Command.PROMOTE },
   [State.ROLLBACK_STARTED]: { title: "Rolling back", ...UNDER_WAY, isRollback: true },
-  [State.ROLLBACK_PAUSED]: { title: "Paused rollback of", ...PAUSED, isRollback: true },
 };
 
-/** A service's update while it is not over, with the buttons that steer it. */
-export function UpdateNotice({ row }: { row: ServiceRow }) {
+/** A service's update while it moves, with the buttons that steer it. One that is paused or blocked has a problem's card. */
+export function UpdateNotice({ row, offersRollback }: { row: ServiceRow; offersRollback?: boolean }) {
   const { update, progress } = row;
   const phase = update && PHASES[update.state];
-  if (!phase || !progress) return null;
+  if (!phase || !progress || progress.blockedBy || progress.verdict === Verdict.UPDATE_PAUSED) return null;
   const actions = may(Control.method.updateService, row.name) && (
     <>
       <Button small onClick={() => call(Control.method.updateService, { id: row.id, command: phase.command })}>
         {phase.button}
       </Button>
-      {!phase.isRollback && <RollbackButton row={row} />}
+      {offersRollback && !phase.isRollback && <RollbackButton row={row} />}
     </>
   );
   const title = (
@@ -47,8 +48,7 @@ export function UpdateNotice({ row }: { row: ServiceRow }) {
   );
   return (
     <Notice tone={phase.tone} title={title} actions={actions}>
-      {/* Why it is paused is among the problems above. */}
-      {phase.command !== Command.RESUME && <p>{update.message}</p>}
+      <p>{update.state === State.CANARY ? update.message : progress.waitingFor || update.message}</p>
       {update.state !== State.CANARY && progress.wanted > 0 && (
         <Meter
           label="Tasks up to date"

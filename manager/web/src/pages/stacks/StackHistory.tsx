@@ -42,7 +42,7 @@ function Revision({ name, entry, isCurrent }: { name: string; entry: StackRevisi
         Changes
       </Button>
       {!isCurrent && may(Control.method.rollbackStack, name) && (
-        <DialogButton small label="Roll back">
+        <DialogButton small label={`Return to revision ${entry.number}`}>
           {(close) => <RollbackDialog name={name} revision={entry.number} onClose={close} />}
         </DialogButton>
       )}
@@ -50,6 +50,7 @@ function Revision({ name, entry, isCurrent }: { name: string; entry: StackRevisi
   );
   return (
     <Card title={`Revision ${entry.number}`} actions={actions}>
+      {entry.commit && <p>{entry.commit}</p>}
       {entry.summary && <p class="muted">{entry.summary}</p>}
       {isOpen && <RevisionDiff name={name} revision={entry.number} />}
     </Card>

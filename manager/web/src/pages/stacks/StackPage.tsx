@@ -1,13 +1,26 @@
 import { Control } from "@proto/control_pb";
 import { ObjectKind, type Stack } from "@proto/objects_pb";
-import type { ServiceRow } from "@proto/overview_pb";
+import { Repair_Action, type ServiceRow } from "@proto/overview_pb";
 import { Trash2, Undo2 } from "lucide-preact";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { path } from "@/app/router";
 import type { PageProps } from "@/app/routes";
 import { LogView } from "@/logs/LogView";
-import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, ProblemList, Tabs } from "@/ui";
+import {
+  Ago,
+  CodeBlock,
+  concerning,
+  counted,
+  DialogButton,
+  Empty,
+  incidentsOf,
+  Judged,
+  Loaded,
+  Page,
+  ProblemList,
+  Tabs,
+} from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EditButton } from "../deploy/DeployButton";
 import { EventList } from "../events/EventList";
@@ -50,8 +63,8 @@ export function StackPage({ name, tab }: PageProps) {
         <>
           <EditButton stack={name} />
           {may(Control.method.changeServices, name) && <RunButtons stack={name} rows={rows} />}
-          {may(Control.method.rollbackStack, name) && (
-            <DialogButton label="Roll back" icon={Undo2}>
+          {may(Control.method.rollbackStack, name) && !recommendsRollback(rows) && (
+            <DialogButton label="Roll back the stack" icon={Undo2}>
               {(close) => <RollbackDialog name={name} revision={0n} onClose={close} />}
             </DialogButton>
           )}
@@ -63,7 +76,7 @@ export function StackPage({ name, tab }: PageProps) {
         </>
       }
     >
-      <ProblemList about={(problem) => rows.some((row) => row.id === problem.serviceId)} />
+      <ProblemList about={concerning(rows)} />
       {rows.map((row) => (
         <UpdateNotice key={row.id} row={row} />
       ))}
@@ -81,6 +94,11 @@ export function StackPage({ name, tab }: PageProps) {
       <View name={name} tab={tab} stack={stack} rows={rows} />
     </Page>
   );
+}
+
+/** Say whether a card has the button already. */
+function recommendsRollback(rows: ServiceRow[]): boolean {
+  return incidentsOf(concerning(rows)).some(({ cause }) => cause.repairs[0]?.action === Repair_Action.ROLL_BACK_STACK);
 }
 
 function View({ name, tab, stack, rows }: PageProps & { stack: Stack; rows: ServiceRow[] }) {
