@@ -8,6 +8,7 @@ import pytest
 
 from testbed import artifacts, roots
 from testbed.cluster import Testbed
+from testbed.errors import CommandFailed
 from testbed.host import Host
 from testbed.images import catalogue
 from testbed.process import wait_until
@@ -30,7 +31,14 @@ class Shell:
 
     def expect(self, lines: str, output: str) -> None:
         """A reader takes a moment between two steps; a test tries again."""
-        wait_until(lambda: self.run(lines) == output, f"{lines!r} to print {output!r}", 60, 0.5)
+
+        def prints_it() -> bool:
+            try:
+                return self.run(lines) == output
+            except CommandFailed:
+                return False
+
+        wait_until(prints_it, f"{lines!r} to print {output!r}", 60, 0.5)
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +48,8 @@ def shell(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Shell:
         machine.run(["systemctl", "start", "docker"])
         catalogue.load([machine], ["busybox:local"])
         machine.run(["docker", "tag", "busybox:local", "busybox"])
+    # The testbed's sshd reads only its own file of keys. Debian's reads each user's, which the backup target needs.
+    machines[0].shell("sed -i 's|$| .ssh/authorized_keys|' /etc/ssh/sshd_config.d/testbed.conf; systemctl reload ssh")
     folder = tmp_path_factory.mktemp("tutorial")
     shutil.copy(artifacts.deb(), folder)
     return Shell(testbed.add_laptop(), folder)

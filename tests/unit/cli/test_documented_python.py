@@ -14,7 +14,7 @@ pytestmark = pytest.mark.long
 def test_the_examples_print_what_the_page_says(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (compose_file,) = re.findall(r"<<'END'\n(.*?)END", manual.read("start/tutorial.md"), re.DOTALL)
+    (compose_file,) = re.findall(r"cat > compose.yaml <<'END'\n(.*?)END", manual.read("start/tutorial.md"), re.DOTALL)
     (tmp_path / "compose.yaml").write_text(compose_file)
     monkeypatch.chdir(tmp_path)
     page = manual.read("reference/python.md")
