@@ -63,7 +63,16 @@ nav:
   - Reference:
       - reference/command-line.md
       - reference/commands.md
+      - reference/compose.md
       - reference/x-keys.md
+      - reference/stacks.md
+      - reference/volumes.md
+      - reference/images.md
+      - reference/routes.md
+      - reference/updates.md
+      - reference/backups.md
+      - reference/restore.md
+      - reference/networks.md
       - reference/python.md
       - reference/grpc.md
       - reference/http.md

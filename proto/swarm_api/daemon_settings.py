@@ -16,7 +16,7 @@
     docker_host = "unix:///var/run/docker.sock"
     metrics_address = ""                # the same for the worker's metrics, at another port
     floating_address_hook = ""          # see docs/operate/proxy.md#in-a-cloud
-    transfer_rate = "0"                 # this and the following: see docs/use/images.md
+    transfer_rate = "0"                 # this and the following: see docs/reference/images.md
     unused_images_age = "7d"
     unused_images_size = "10g"
     image_names_from = "nodes"

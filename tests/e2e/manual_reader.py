@@ -11,8 +11,13 @@ from testbed.host import Host
 from tests import manual
 
 DEADLINE_S = 300
-_BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
+_BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 _INLINE_COMMAND = re.compile(r"`((?:swarm-cli|restic)\s[^`]+)`")
+
+
+def _blocks(text: str) -> list[str]:
+    """Return the blocks that a reader types or saves. Those marked `text` are output or diagrams."""
+    return [block for language, block in _BLOCK.findall(text) if language != "text"]
 
 
 class Reader:
@@ -22,7 +27,7 @@ class Reader:
         self.folder = folder
         self.own_values: dict[str, str] = {}
         text = "\n".join(map(manual.read, pages))
-        self.left_out = _BLOCK.findall(text) + _INLINE_COMMAND.findall(text)
+        self.left_out = _blocks(text) + _INLINE_COMMAND.findall(text)
 
     def save(self, link: str, name: str) -> None:
         """Write the first block of a section to a file."""
@@ -54,6 +59,6 @@ class Reader:
         return done.stdout
 
     def _take(self, link: str, number: int) -> str:
-        block: str = _BLOCK.findall(manual.read(link))[number]
+        block = _blocks(manual.read(link))[number]
         self.left_out.remove(block)
         return block

@@ -1,4 +1,4 @@
-"""Runs every block of docs/use/backups.md and docs/use/restore.md as printed, with PostgreSQL, restic and an S3 server.
+"""Runs every block of the pages on backups and restores as printed, with PostgreSQL, restic and an S3 server.
 
 n1 is the manager, and n2 has the data at first. n3 is outside the cluster: it has the target, and is the spare machine.
 """
@@ -15,6 +15,7 @@ from testbed.swarm import Swarm
 from tests.e2e.manual_reader import DEADLINE_S, Reader
 
 BACK_UP, RESTORE = "use/backups.md", "use/restore.md"
+BACK_UP_DETAILS, RESTORE_DETAILS = "reference/backups.md", "reference/restore.md"
 IMAGES = ["shop-db:local", "busybox:local"]
 ROWS = [str(number) for number in range(1, 1001)]
 PHOTO = "a photo\n"
@@ -56,7 +57,7 @@ class Story:
         self.swarm = Swarm([self.n1, self.n2], managers=1)
         self.folder = self.spare.folder / "shop"
         self.folder.mkdir()
-        self.reader = Reader([BACK_UP, RESTORE], self.folder)
+        self.reader = Reader([BACK_UP, RESTORE, BACK_UP_DETAILS, RESTORE_DETAILS], self.folder)
         self.follow = self.reader.follow
 
     def add_a_target(self):
@@ -96,7 +97,7 @@ class Story:
         in_task(self.n2, "web", "sh", "-c", f"printf '{PHOTO}' > /uploads/photos/1.jpg")
         assert "doubtful" in self.swarm.cli("backups", "run", "shop_uploads").stderr
         for section in ("what-ok-means", "settings", "look-after-a-target", "the-clusters-state", "back-up-to-a-file"):
-            self.follow(f"{BACK_UP}#{section}", self.n1)
+            self.follow(f"{BACK_UP_DETAILS}#{section}", self.n1)
 
     def lose_a_file(self):
         assert "photos" in self.follow(f"{RESTORE}#a-file", self.n1)
@@ -106,7 +107,7 @@ class Story:
         (status,) = self.swarm.ask("backups", "ls", "shop_uploads")
         self.reader.own_values["volumes/NAME-ID"] = status["series"]["spec"]["repository"]
         self.reader.own_values["SNAPSHOT"] = status["series"]["records"][-1]["snapshot_id"]
-        self.follow(f"{RESTORE}#read-backups-without-a-cluster", self.spare)
+        self.follow(f"{RESTORE_DETAILS}#read-backups-without-a-cluster", self.spare)
         assert (self.folder / "photos/1.jpg").read_text() == PHOTO
         self.swarm.cli(
             "backup", "--check", "--passphrase-file", self.folder / "passphrase", self.folder / "stored.backup"
@@ -115,14 +116,14 @@ class Story:
     def rehearse(self):
         self.follow(f"{RESTORE}#test-a-restore", self.n1)
         self.reader.own_values["10.0.0.9"] = self.spare.address
-        self.follow(f"{RESTORE}#test-a-restore", self.spare, 1)
+        self.follow(f"{RESTORE_DETAILS}#rehearse", self.spare)
         assert_has_the_data(self.spare)
-        self.follow(f"{RESTORE}#test-a-restore", self.spare, 2)
+        self.follow(f"{RESTORE_DETAILS}#rehearse", self.spare, 1)
 
     def lose_all_managers(self):
         self.replace_n1()
-        self.follow(f"{RESTORE}#all-managers", self.n1)
-        self.follow(f"{RESTORE}#all-managers", self.n2, 1)
+        self.follow(f"{RESTORE_DETAILS}#all-managers", self.n1)
+        self.follow(f"{RESTORE_DETAILS}#all-managers", self.n2, 1)
         self.swarm.wait_ready()
         assert_has_the_data(self.n2)
         self.swarm.cli("node", "promote", "n2")
@@ -130,7 +131,7 @@ class Story:
     def lose_rows(self):
         migrate_badly(self.n2)
         self.follow(f"{RESTORE}#a-volumes-data", self.n1)
-        self.follow(f"{RESTORE}#a-volumes-data", self.n1, 1)
+        self.follow(f"{RESTORE_DETAILS}#archives", self.n1)
         assert_has_the_data(self.n2)
         for volume in ("shop_old", "shop_copy"):
             read = ["docker", "run", "--rm", f"-v{volume}:/v", "busybox:local", "cat", "/v/photos/1.jpg"]
@@ -143,7 +144,7 @@ class Story:
 
         self.swarm.wait(lambda: voters() == 2, "two voters", DEADLINE_S)
         self.n2.destroy()
-        self.follow(f"{RESTORE}#the-quorum", self.n1)
+        self.follow(f"{RESTORE_DETAILS}#the-quorum", self.n1)
         self.swarm.wait_ready(1, DEADLINE_S)
         self.follow(f"{RESTORE}#a-node", self.n1)
         assert_has_the_data(self.n1)
@@ -156,7 +157,7 @@ class Story:
         assert sql(self.n1, "select has_table_privilege('reports', 'orders', 'select')") == ["t"]
 
     def use_own_commands(self):
-        self.reader.save(f"{BACK_UP}#your-own-commands", "own.yaml")
+        self.reader.save(f"{BACK_UP_DETAILS}#your-own-commands", "own.yaml")
         self.deploy("own.yaml")
         self.swarm.cli("backups", "run", "shop_data")
         migrate_badly(self.n1)

@@ -1,4 +1,4 @@
-"""The drills of docs/use/restore.md: a quorum is lost for good; all managers are.
+"""The drills of docs/reference/restore.md: a quorum is lost for good; all managers are.
 
 n1, n2 and n3 are managers, n4 is a worker; n5 is a machine that is not a node yet.
 """

@@ -121,7 +121,7 @@ TABLES = {
             copying._ENOUGH_BYTES,
         ],
     },
-    "use/routes.md#limits": {
+    "reference/routes.md#limits": {
         "routes of a service": [validation.MAX_SERVICE_ROUTES],
         "hosts, prefixes, addresses or headers of a route": [validation.MAX_ITEMS],
         "users of a route": [passwords.MAX_USERS, *users_at(10), *users_at(passwords._MAX_BCRYPT_COST)],

@@ -141,12 +141,9 @@ def test_no_password_is_recorded(
     assert "hush" not in str(cluster.use_records) and "build image on" in str(cluster.use_records)
 
 
-@pytest.mark.parametrize("page", ["use/images.md#build-images", "use/images.md#registries"])
-def test_the_documented_commands_run(
-    page: str, engines: EnginesWithImages, swarm: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_documented_commands_run(engines: EnginesWithImages, swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     write("web: {image: 'web:1', build: .}")
-    for command in commands(page):
+    for command in (*commands("use/images.md"), *commands("reference/images.md")):
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"token" * 500)))
         assert (done := swarm(*command)).code == 0, (command, done.err)
     assert engines.builds

@@ -28,6 +28,7 @@ def commands(page: str) -> list[list[str]]:
         "use/placement.md",
         "use/updates.md",
         "use/networks.md",
+        "reference/networks.md",
         "operate/managers.md",
     ],
 )

@@ -92,7 +92,7 @@ def names(swarm: Run, *arguments: str) -> list[str]:
 def printed(page: str) -> list[list[str]]:
     """The commands of a page that `commands` leaves out: those after a prompt, and those in the text."""
     found = re.findall(r"^\$ swarm-cli (.*)|`swarm-cli (.*?)`", manual.read(page), re.MULTILINE)
-    return [shlex.split("".join(groups).replace("IMAGE", "postgres")) for groups in found]
+    return [shlex.split("".join(groups)) for groups in found]
 
 
 def test_the_commands_of_the_page_on_images_run(cluster: ServedCluster, swarm: Run, engines: Engines) -> None:
@@ -107,7 +107,8 @@ def test_the_commands_of_the_page_on_volumes_run(cluster: ServedCluster, swarm: 
     cluster.add_node("n3")
     Path("compose.yaml").write_text("services: {web: {image: nginx}}")
     removal = ["volume", "rm", "db_data"]
-    found = printed("use/volumes.md")
+    swarm("service", "create", "--name", "db", "--mount", "source=db_data,target=/var/lib/postgresql", "postgres")
+    found = printed("reference/volumes.md")
     found.remove(removal)
     found += [["volume", "backup", "db_data", "db.tar.gz"], ["volume", "restore", "--node=n3", "db_copy", "db.tar.gz"]]
     for command in (*found, ["volume", "ls", "--size"], ["service", "rm", "db"], removal):

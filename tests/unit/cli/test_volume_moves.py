@@ -328,7 +328,7 @@ def test_a_move_that_tasks_could_not_follow_is_refused(swarm: Run) -> None:
 def test_the_documented_commands_run(swarm: Run) -> None:
     swarm("volume", "create", "db_data")
     swarm("volume", "move", "db_data", "n2")
-    for command in commands("use/volumes.md"):
+    for command in commands("reference/volumes.md"):
         if "--size" not in command:  # needs an engine: tests/e2e/test_volumes.py
             done = swarm(*command)
             assert done.code == 0, (command, done.err)

@@ -1,4 +1,4 @@
-"""docs/use/compose.md has a row for every key of the schema, and says whether the conversion heeds it."""
+"""docs/reference/compose.md has a row for every key of the schema, and says whether the conversion heeds it."""
 
 import contextlib
 import json
@@ -15,7 +15,7 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import load
 from swarm_api.specs_pb2 import DeviceRequest
 
-PAGE = Path(__file__).parents[4] / "docs/use/compose.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/compose.md"
 ROW = re.compile(r"^\| ([a-z_., ]*)\| ((?:`[a-z\d_]+` ?)+) \| (.+) \|$", re.MULTILINE)
 SCHEMA = json.loads(files("swarm_api.compose").joinpath("schema.json").read_text())
 FILE = yaml.safe_load(Path(__file__).with_name("every_key.yaml").read_text())

@@ -129,14 +129,18 @@ class Shop:
         """List the image of each running task."""
         return [task.spec.container.image_pin for task in self.cluster.running(service)]
 
-    def set_up(self):
-        """Deploy two releases, so that there is a history, and take backups."""
+    def form(self):
+        """Make the three nodes and the admin, and deploy nothing."""
         for name in ("n2", "n3"):
             self.cluster.add_node(name)
         for name in ("n1", "n2", "n3"):
             on_loop(self._equip, name)
         self.lead()
         self.must("user create ada --role admin")
+
+    def set_up(self):
+        """Deploy two releases, so that there is a history, and take backups."""
+        self.form()
         for line in _FURNITURE.strip().splitlines():
             self.must(line)
         for user in (ADMIN, DEPLOYER):
