@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.retiring import has_removals_due
 from swarm_manager.core.orchestrate.stack_outcome import way_back
+from swarm_manager.core.orchestrate.start_order import runs_once
 from swarm_manager.core.orchestrate.telling_task import telling_task
 from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_rename, judge_write
 from swarm_manager.core.state.snapshot import View
@@ -100,6 +101,8 @@ def _add_advice(view: View, service: Service, found: ServiceProgress, now_ns: in
         found.log_task_id = task.id
     if found.verdict == found.VERDICT_UPDATE_PAUSED or (was_rolled_back and is_undone(view, service)):
         found.notes.extend(failure_notes(view, service))
+        if runs_once(view, service):
+            found.notes.extend(held_up_notes(view, service, sees(view)))
     elif found.verdict == found.VERDICT_FAILED:
         found.notes.extend(held_up_notes(view, service, sees(view)))
         found.notes.extend(overdue_notes(filter(is_wanted, view.tasks_of_service(service.id).values())))

@@ -44,6 +44,16 @@ def test_a_failed_migration_says_that_the_old_release_serves_and_what_it_blocks(
     assert progress(cluster.snapshot, cluster.service("shop_web").id).blocked_by == "migrate"
 
 
+def test_a_first_migration_that_fails_speaks_for_the_site_that_never_started(cluster):
+    cluster.add("migrate", is_site=False, image="bad:1")
+    cluster.end_task(cluster.running("migrate")[0])
+    cluster.add("shop", needs="migrate")
+    cluster.watch(400)
+    (card,) = cluster.cards()
+    assert card.impact == "Visitors of https://shop.test get errors."
+    assert cluster.phone == ["migrate.1 has failed"]
+
+
 def test_a_card_names_no_service_that_the_user_may_not_see(cluster):
     fail_migration(cluster)
     permission = Permission(verbs=["get"], kinds=["service"])

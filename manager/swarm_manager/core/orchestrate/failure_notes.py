@@ -11,6 +11,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 from swarm_manager.core.orchestrate.reconciler import created_ns
 from swarm_manager.core.orchestrate.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK
+from swarm_manager.core.orchestrate.start_order import runs_once
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
@@ -23,7 +24,8 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
     is_finished = bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE for task in wanted)
     if is_job(service.spec) or (is_finished and all(map(outdated_test(view, service), wanted))):
         return
-    yield _what_serves(view, service)
+    if not runs_once(view, service):
+        yield _what_serves(view, service)
     began_ns = ns(service.update_status.started_at)
     tried = [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
     if service.update_status.failed and any(has_run_on_data(task) and not view.is_ready(task) for task in tried):

@@ -11,7 +11,7 @@ A task on a node that is down counts for neither rule, and one that may have end
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
@@ -122,6 +122,15 @@ def blocking_service(view: View, service: Service) -> Service | None:
                 seen.add(needed.id)
                 unvisited.append(needed)
     return None
+
+
+def runs_once(view: View, service: Service) -> bool:
+    """Say whether the service is like a migration: others wait for its end, and do not call it."""
+    name = name_of(service)
+    needs = (need for key in view.dependents.get(name, ()) for need in view.services[key].spec.depends_on)
+    return is_job(service.spec) or any(
+        need.service == name and need.condition == need.CONDITION_COMPLETED for need in needs
+    )
 
 
 def _awaited_dependencies(view: View, service: Service) -> Iterator[Service]:

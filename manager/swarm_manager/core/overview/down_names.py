@@ -64,7 +64,7 @@ def _sites_of(problem: Problem | Alert) -> list[MutableMapping[str, str]]:
 def _with_services(problem: Problem | Alert, subject: str) -> str:
     is_only_itself = not problem.kind.startswith(("node_", "disk_")) and problem.down_services == [subject]
     down = "" if is_only_itself else _listed(problem.down_services, "services")
-    blocked = _listed(problem.blocked_services, "services")
+    blocked = _listed(set(problem.blocked_services).difference(problem.down_services), "services")
     sentences = (down and f"Down because of it: {down}.", problem.reason, blocked and f"Blocked by it: {blocked}.")
     return " ".join(filter(None, sentences))
 

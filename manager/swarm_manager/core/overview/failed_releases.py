@@ -11,7 +11,8 @@ from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.start_order import blocking_service
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import blame
-from swarm_manager.core.overview.visitors import MAX_SERVICES
+from swarm_manager.core.overview.visitors import MAX_SERVICES, write_down_names
+from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 
 _OF_BAD_TASKS = OF_CRASHES | {"task_unready"}
@@ -54,12 +55,20 @@ def _blame_blockers(view: View, problems: Sequence[Problem]) -> None:
     for service_id, failure in failures.items():
         blocked = sorted(_blocked_by(view, service_id))
         failure.blocked_services[:] = sorted(name_of(view.services[key]) for key in blocked)[:MAX_SERVICES]
+        unstarted = {key for key in blocked if _has_not_started(view, key)}
+        if unstarted and not failure.down_services:
+            write_down_names(view, failure, unstarted, set())
         blockers.update(dict.fromkeys(blocked, failure))
     for problem in problems:
         if problem.kind not in _OF_BLOCKED_WORK or problem.service_id not in blockers:
             continue
-        if problem.kind == "update_paused" or not view.services[problem.service_id].rollout.held:
+        if problem.kind == "update_paused" or _has_not_started(view, problem.service_id):
             blame(blockers[problem.service_id], problem)  # an earlier release does not wait, so it has other reasons
+
+
+def _has_not_started(view: View, service_id: str) -> bool:
+    has_earlier_release = bool(view.services[service_id].rollout.held)
+    return not (has_earlier_release or any(map(has_started, view.tasks_of_service(service_id).values())))
 
 
 def _blocked_by(view: View, failed_id: str) -> Iterator[str]:

@@ -20,14 +20,14 @@ from itertools import chain
 
 from swarm_api.alert_state_pb2 import Alert
 from swarm_api.kinds import name_of
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import Task
 from swarm_api.overview_pb2 import SEVERITY_ERROR, Problem
-from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_FAILED
 
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.heartbeats import down_after_ns
+from swarm_manager.core.orchestrate.start_order import runs_once
 from swarm_manager.core.overview.failed_releases import blame_releases
 from swarm_manager.core.overview.lost_nodes import dependents, waiting_for_space, waiting_services
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_MISSING_TASKS, OF_SITES, OF_TASKS
@@ -94,7 +94,7 @@ class _Outages:
             service = view.services.get(problem.service_id)
             if service is None or not problem.down_services:
                 continue
-            if _runs_once(view, service):
+            if runs_once(view, service):
                 problem.ClearField("down_services")
             elif problem.cause_id:
                 write_down_names(view, problem, {service.id}, set())  # for those who may not see the cause
@@ -169,15 +169,6 @@ def _needs_node(view: View, problem: Problem, node_id: str) -> bool:
     if problem.kind == "quorum":
         return bool(view.nodes[node_id].manager_address)
     return problem.kind == "disk_filling" and problem.node_id == node_id
-
-
-def _runs_once(view: View, service: Service) -> bool:
-    """Say whether the service is like a migration: others wait for its end, and do not call it."""
-    name = name_of(service)
-    needs = (need for key in view.dependents.get(name, ()) for need in view.services[key].spec.depends_on)
-    return is_job(service.spec) or any(
-        need.service == name and need.condition == need.CONDITION_COMPLETED for need in needs
-    )
 
 
 def _has_wanted_tasks(view: View, service_id: str) -> bool:

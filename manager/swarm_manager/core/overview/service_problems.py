@@ -177,6 +177,7 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
         title=f"The {what} of {name} {'has failed' if update.failed else 'is paused'}",
         reason=" ".join((sentence(reason), *notes)),
         remedy=way_back(view, service) or alone,
+        since=update.started_at,
         log_task_id=_with_log(view, failures),
     )
 

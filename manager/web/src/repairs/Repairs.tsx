@@ -17,15 +17,12 @@ interface Offer {
 
 const loadDialog = async () => (await import("./RepairDialog")).RepairDialog;
 
-/** Return the repairs that this page knows and the user may do, each once. */
+/** Return the repairs that this page knows and the user may do. */
 export function offered(repairs: Repair[]): Repair[] {
-  const allowed = repairs.filter((repair) => {
+  return repairs.filter((repair) => {
     const offer = offerOf(repair);
     return offer && may({ name: offer.rpc }, repair.owner || undefined);
   });
-  const firstLike = ({ action, target }: Repair) =>
-    allowed.find((other) => other.action === action && other.target === target);
-  return allowed.filter((repair) => firstLike(repair) === repair);
 }
 
 /** The button of the recommended repair. */

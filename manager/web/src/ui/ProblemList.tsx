@@ -1,4 +1,4 @@
-import type { Problem, ServiceRow } from "@proto/overview_pb";
+import type { Problem, Repair, ServiceRow } from "@proto/overview_pb";
 import { ChevronDown } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { may, nodes, problems, services } from "@/api/overview";
@@ -84,9 +84,7 @@ export function incidentsOf(about: (problem: Problem) => boolean): Incident[] {
 
 /** What failed, what visitors get, and the recommended action. The rest is folded. */
 function IncidentCard({ cause, consequences, isSelected }: Incident) {
-  const [first] = offered(cause.repairs);
-  const repairs = offered([cause, ...consequences].flatMap((problem) => problem.repairs));
-  const alternatives = repairs.filter((repair) => repair !== first);
+  const [first, ...alternatives] = offered(cause.repairs);
   const folded = [
     consequences.length > 0 && counted(consequences.length, "consequence"),
     alternatives.length > 0 && counted(alternatives.length, "other action"),
@@ -118,26 +116,29 @@ function IncidentCard({ cause, consequences, isSelected }: Incident) {
       {folded.length > 0 && (
         <details class="incident-details" open={!isSelected}>
           <summary>{folded.join(", ")}</summary>
+          <div class="row incident-actions">{alternatives.map(buttonOf)}</div>
           {consequences.map((problem) => (
-            <Consequence key={problem.id} problem={problem} />
+            <Consequence key={problem.id} problem={problem} cause={cause} />
           ))}
-          <div class="row incident-actions">
-            {alternatives.map((repair) => (
-              <RepairButton key={`${repair.action} ${repair.target}`} repair={repair} />
-            ))}
-          </div>
         </details>
       )}
     </Notice>
   );
 }
 
-function Consequence({ problem }: { problem: Problem }) {
+function buttonOf(repair: Repair) {
+  return <RepairButton key={`${repair.action} ${repair.target}`} repair={repair} />;
+}
+
+function Consequence({ problem, cause }: { problem: Problem; cause: Problem }) {
+  const isOfCause = ({ action, target }: Repair) =>
+    cause.repairs.some((other) => other.action === action && other.target === target);
   return (
     <div class="consequence">
       <strong>{problem.title}</strong>
       <p>{problem.reason}</p>
       <div class="row incident-actions">
+        {problem.repairs.filter((repair) => !isOfCause(repair)).map(buttonOf)}
         <Links problem={problem} />
       </div>
     </div>

@@ -56,6 +56,8 @@ def test_the_advice_after_a_failed_deploy_leads_back_to_the_old_release(shop_in,
     assert card.title == f"The update of {broken} has failed"
     assert card.impact == "Visitors of https://shop.localhost still get the earlier version."
     if broken == "shop_migrate":
+        assert "No task serves" not in card.reason
+        assert "Now serving: the earlier version of shop_web." in failed.err
         assert "Blocked, because shop_migrate has failed" in " ".join(shop.must("service ls").out.split())
         for listing in ("ps", "stack ps shop", "service ps shop_web"):
             assert "shop_web: Blocked, because shop_migrate has failed" in shop.must(listing).err
