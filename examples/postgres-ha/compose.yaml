@@ -46,7 +46,7 @@ services:
       start_period: 5m
       x-readiness: true
     # A primary hands over as it stops. Writes wait for its last checkpoint, which this one keeps short.
-    pre_stop: [{command: psql -c CHECKPOINT}]
+    pre_stop: [{command: psql -d connect_timeout=5 -c CHECKPOINT}]
     stop_grace_period: 2m
 
   primary:  # passes connections to the member that is the primary

@@ -1,4 +1,4 @@
--- Runs once, in a new database. It also prepares each test of a backup, so add your own roles here too.
+-- Runs once, in a new database.
 \getenv superuser SUPERUSER
 \getenv replication REPLICATION
 \getenv app APP

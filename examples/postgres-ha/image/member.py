@@ -1,6 +1,7 @@
-"""What members of etcd and of PostgreSQL share: their passwords, and how one without data begins."""
+"""What members of etcd and of PostgreSQL share: their passwords, calls to etcd, and how one without data begins."""
 
 import hashlib
+import json
 import os
 import socket
 import sys
@@ -8,6 +9,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
+from urllib.request import Request, urlopen
 
 SLOT = int(os.environ["SLOT"])
 if SLOT > 3:  # it could become the primary, where the proxies and backups would not find it
@@ -27,6 +30,14 @@ def password(name: str) -> str:
 def hex_password(name: str) -> str:
     """Return the secret's SHA-256, because etcd takes only short passwords, and Patroni's API only ASCII."""
     return hashlib.sha256(password(name).encode()).hexdigest()
+
+
+def call(url: str, body: dict[str, Any] | None = None, token: str = "") -> Any:
+    """Call the JSON API of etcd."""
+    data = None if body is None else json.dumps(body).encode()
+    headers = {"Authorization": token} if token else {}
+    with urlopen(Request(url, data, headers), timeout=10) as answer:
+        return json.load(answer)
 
 
 def wait_to_found_or_join(service: str, can_join: Callable[[], bool]) -> bool:

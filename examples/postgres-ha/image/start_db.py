@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.request import urlopen
 
+import logins
 import yaml
 from member import OTHER_SLOTS, SLOT, hex_password, password, wait_to_found_or_join
 
@@ -16,14 +17,19 @@ SETTINGS = Path(os.environ["PATRONICTL_CONFIG_FILE"])  # in memory, because it h
 
 def main() -> None:
     os.umask(0o077)
+    for name in ("app", "superuser", "replication", "etcd", "patroni"):
+        password(name)  # ends the member at once if a secret is malformed
     if os.environ.get("SWARM_TEST_RESTORE"):
         serve_test_restore()
-    write_settings()
     if not (DATA / "global/pg_control").exists():  # the last file that a copy gets
         if wait_to_found_or_join("db", has_primary):
             create(DATA)
         else:
             shutil.rmtree(DATA, ignore_errors=True)  # Patroni does not resume a copy that broke off
+    write_settings()
+    logins.keep_trying(logins.set_in_etcd)
+    subprocess.Popen(["python3", "logins.py"])
+    subprocess.Popen(["python3", "watchdog.py"])
     os.execvp("patroni", ["patroni", SETTINGS])
 
 
@@ -31,13 +37,14 @@ def serve_test_restore() -> None:
     """Become a single, empty server: `backups test` loads the dump into a container without network."""
     folder = Path("/data/test")
     create(folder)
+    logins.ARE_SET.touch()
     os.execvp("postgres", ["postgres", "-D", folder])
 
 
 def write_settings() -> None:
     settings = yaml.safe_load(Path("patroni.yaml").read_text())
     settings["name"] = f"db{SLOT}"
-    settings["etcd3"].update(username="root", password=hex_password("etcd"))
+    settings["etcd3"].update(username=logins.OWN_NAME, password=logins.own_password())
     settings["restapi"]["connect_address"] = f"{SLOT}.db:8008"
     settings["restapi"]["authentication"] = {"username": "patroni", "password": hex_password("patroni")}
     settings["postgresql"]["connect_address"] = f"{SLOT}.db:5432"

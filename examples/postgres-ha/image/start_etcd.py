@@ -1,6 +1,5 @@
 """Starts a member of etcd. One without data founds the cluster, joins it, or takes the place of its former self."""
 
-import json
 import os
 import shutil
 import subprocess
@@ -10,9 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
-from member import OTHER_SLOTS, SLOT, hex_password, wait_to_found_or_join
+from member import OTHER_SLOTS, SLOT, call, hex_password, wait_to_found_or_join
 
 DATA = Path("/data/etcd")
 PEER_URL = f"http://{SLOT}.etcd:2380"
@@ -99,13 +97,6 @@ def is_healthy(url: str) -> bool:
     with suppress(OSError):
         return call(f"{url}/health")["health"] == "true"
     return False
-
-
-def call(url: str, body: dict[str, Any] | None = None, token: str = "") -> Any:
-    data = None if body is None else json.dumps(body).encode()
-    headers = {"Authorization": token} if token else {}
-    with urlopen(Request(url, data, headers), timeout=10) as answer:
-        return json.load(answer)
 
 
 if __name__ == "__main__":
