@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import time
 from pathlib import Path
 
 from testbed.cluster import Testbed, in_parallel
@@ -38,6 +39,29 @@ while True:
         time.sleep(0.1)
 """
 
+# Clients with libpq's default settings. Half of them keep their connection, and half open one for each row.
+DEFAULT_CLIENTS = 8
+_DEFAULT_CLIENTS = f"""
+import os, threading, time, psycopg2
+password = open("/run/secrets/password").read()
+def write(number):
+    connection = None
+    while True:
+        try:
+            connection = connection or psycopg2.connect("host=primary user=app", password=password)
+            connection.autocommit = True
+            row = time.time_ns() // 10 * 10 + number
+            connection.cursor().execute("insert into written values (%s)", [row])
+            os.write(1, b"%d %f\\n" % (row, time.time()))
+            connection = connection if number % 2 else None
+        except psycopg2.Error:
+            connection = None
+        time.sleep(0.4)
+for number in range({DEFAULT_CLIENTS}):
+    threading.Thread(target=write, args=[number]).start()
+    time.sleep(0.05)
+"""
+
 
 class PostgresHa:
     """A copy of the example in `folder`. What it reports of members and rows comes from their containers."""
@@ -64,19 +88,39 @@ class PostgresHa:
         )
 
     def start_writer(self) -> None:
+        self._start_client("writer", _WRITER)
+
+    def start_default_clients(self) -> None:
+        """Start them after the writer, which makes their table."""
+        self._start_client("defaults", _DEFAULT_CLIENTS)
+
+    def hanging_clients(self, patience_s: float = 30) -> int:
+        """Return how many of the default clients get no row acknowledged from now on."""
+        since_s = time.time()
+        while True:
+            answered = {row % 10 for row in self.acknowledged(since_s, "defaults")}
+            if len(answered) == DEFAULT_CLIENTS or time.time() > since_s + patience_s:
+                return DEFAULT_CLIENTS - len(answered)
+            time.sleep(1)
+
+    def remove_client(self, name: str) -> None:
+        self.swarm.cli("service", "rm", name)
+        self.swarm.wait(lambda: not containers(self.spare, name), f"the end of {name}", WAIT_S)
+
+    def _start_client(self, name: str, program: str) -> None:
         self.set_availability(self.spare, "active")
-        flags = ["--name=writer", "--network=pg_front", "--secret=source=pg_app_password,target=password", "--init"]
+        flags = [f"--name={name}", "--network=pg_front", "--secret=source=pg_app_password,target=password", "--init"]
         flags.append(f"--constraint=node.hostname=={self.spare.name}")
-        self.swarm.cli("service", "create", *flags, trixie.NAME, "python3", "-c", _WRITER)
+        self.swarm.cli("service", "create", *flags, trixie.NAME, "python3", "-c", program)
         self.set_availability(self.spare, "pause")
-        self.swarm.wait(lambda: bool(self.acknowledged()), "the first row", WAIT_S)
+        self.swarm.wait(lambda: bool(self.acknowledged(client=name)), "the first row", WAIT_S)
 
     def set_availability(self, host: Host, availability: str) -> None:
         self.swarm.cli("node", "update", "--availability", availability, host.name)
 
-    def acknowledged(self, since_s: float = 0) -> dict[int, float]:
+    def acknowledged(self, since_s: float = 0, client: str = "writer") -> dict[int, float]:
         """Return when each row was acknowledged."""
-        log = self.spare.run(["docker", "logs", f"--since={since_s:f}", container(self.spare, "writer")]).stdout
+        log = self.spare.run(["docker", "logs", f"--since={since_s:f}", container(self.spare, client)]).stdout
         return {int(row): float(time_s) for row, time_s in map(str.split, log.splitlines())}
 
     def wait_for_write(self, since_s: float) -> None:
