@@ -40,14 +40,14 @@ def _stack(name, size, node="n1"):
 
 
 def _site(name, node):
-    """Return a stack with a route, a config, and a volume whose backups are not due soon."""
+    """Return a stack with a route, a config, and a volume whose backups, also the first, are not due soon."""
     request = _stack(name, _SERVICES_OF_A_SITE, node)
     request.configs.add(annotations={"name": f"{name}_settings"}, data=b"x")
     web, database = request.services[:2]
     web.routes.add(hosts=[f"{name}.localhost"], port=80)
     web.task.container.configs.add(config_name=f"{name}_settings", target={"name": "/settings"})
     database.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=f"{name}_data", target="/data")
-    database.backups.add(path="/data", policy={"schedule": "@daily"})
+    database.backups.add(path="/data", policy={"schedule": "@daily", "consistency": "CONSISTENCY_PAUSE"})
     return request
 
 

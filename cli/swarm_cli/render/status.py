@@ -119,14 +119,13 @@ def _print_problem(problem: Problem, results: Sequence[str]) -> None:
     is_error = problem.severity == SEVERITY_ERROR
     echo()
     _print(f"{'Problem' if is_error else 'Warning'}: {problem.title}", color="red" if is_error else "yellow")
-    _print(f"{problem.reason} {problem.impact}", title="  ")
+    _print(f"{problem.impact} {problem.reason}", title="  ")
     if results:
         _print(f"As a result: {_some(results, '; ')}.", title="  ")
-    if is_error or not problem.remedy.cli:
-        _print(problem.remedy.action, title="  ")
+    _print(problem.remedy.action, title="  ")
     # Commands are not wrapped, so that they can be copied.
-    if clause := one_line(problem.remedy.cli):
-        echo(f"  {clause[0].upper()}{clause[1:]}.")
+    if problem.remedy.cli:
+        echo(f"  On the command line: {one_line(problem.remedy.cli)}.")
     if problem.log_task_id:
         echo(f"  Its log: '{log_command(problem.log_task_id)}'.")
 

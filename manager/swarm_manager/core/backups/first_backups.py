@@ -1,11 +1,10 @@
 """When data that have never been backed up get their first backup: soon, and not only at the scheduled time."""
 
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.specs_pb2 import BackupPolicy
 
 from swarm_manager.core.backups.policies import Covered, series_named, target_of
-from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.rehearsal import is_rehearsal
@@ -22,8 +21,9 @@ def next_backup_s(view: View, covered: Covered, series: BackupSeries, policy: Ba
     scheduled_s = due_s(series, policy, zones)
     if not _is_new(view, covered, series) or not _may_be_early(view, policy):
         return scheduled_s
-    tasks = tasks_with(view, name_of(covered.volume), covered.copy.node_id)
-    ready = [task for task in tasks if task.service_annotations.name == covered.service and view.is_ready(task)]
+    service = view.named(SERVICE, covered.service)
+    tasks = () if service is None else view.tasks_of_service(service.id).values()
+    ready = [task for task in tasks if task.node_id == covered.copy.node_id and view.is_ready(task)]
     if not ready:
         return scheduled_s
     ready_s = (min(map(proven_since_ns, ready)) + view.wall_ahead_ns) // SECOND_NS

@@ -28,6 +28,7 @@ from swarm_manager.core.backups.verdict import (
 )
 from swarm_manager.core.cluster.stored_images import image_status
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones, only_utc
 
@@ -102,9 +103,9 @@ def backup_check(view: View, copies: Iterable[Covered], wall_s: int = 0, zones: 
         verdict = verdict_of(view, covered.series, covered, wall_s, zones) if covered.series else None
         if verdict and verdict.faults and verdict.faults[0].severity >= SEVERITY_WARNING and not covered.opted_out:
             faulty.append(f"{name_of(covered.volume)} ({verdict.faults[0].state})")
-        has_backup = bool(covered.series and covered.series.records)
+        is_backed_up = covered.series is not None and has_backup(view, covered.series)
         # No schedule covers a volume that no service mounts.
-        if (covered.policy or not covered.service) and not has_backup:
+        if (covered.policy or not covered.service) and not is_backed_up:
             waiting.append(name_of(covered.volume))
         elif not covered.policy and not covered.opted_out and covered.service:
             unscheduled.append(name_of(covered.volume))
