@@ -36,6 +36,8 @@ services:
     secrets: [app_password, superuser_password, replication_password, etcd_password, patroni_password]
     volumes: ["data:/data"]
     shm_size: 256m
+    # A standby has no limit for connecting. It must soon give up the address of a primary that has restarted.
+    sysctls: {net.ipv4.tcp_syn_retries: 1}
     depends_on:
       etcd: {condition: service_healthy}
     healthcheck:
