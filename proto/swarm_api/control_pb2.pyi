@@ -4080,6 +4080,7 @@ class RollbackStackRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
+    STEP_BACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     revision: _builtins.int
@@ -4088,6 +4089,10 @@ class RollbackStackRequest(_message.Message):
     request_id: _builtins.str
     allow_mount_changes: _builtins.bool
     """as in DeployStackRequest"""
+    step_back: _builtins.bool
+    """With revision 0: go one step back from what runs now. That undoes changes by hand since the latest revision first,
+    and after a rollback it goes further back, where the default would return to the revision that was left.
+    """
     def __init__(
         self,
         *,
@@ -4096,14 +4101,20 @@ class RollbackStackRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         request_id: _builtins.str = ...,
         allow_mount_changes: _builtins.bool | None = ...,
+        step_back: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "step_back", b"step_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision", "step_back", b"step_back"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__step_back: _TypeAlias = _typing.Literal["step_back"]  # noqa: Y015
+    _WhichOneofArgType__step_back: _TypeAlias = _typing.Literal["_step_back", b"_step_back"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__step_back) -> _WhichOneofReturnType__step_back | None: ...
 
 Global___RollbackStackRequest: _TypeAlias = RollbackStackRequest  # noqa: Y015
 

@@ -20,6 +20,7 @@ NEW_FEATURES: dict[str, str] = {
     "Mount.project_folder": "A writable folder of the project",
     "Mount.volume_owner": "An owner for a new volume",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
+    "RollbackStackRequest.step_back": "The rollback of a project",
 }
 
 _FEATURES_OF_0_4 = {

@@ -159,20 +159,30 @@ def project_rollback(names: tuple[str, ...], project: ProjectChoice, **options: 
     """Take the compose project back to the last revision that worked.
 
     All its services, secrets and configs go back together. Volume data and the files in this folder are not changed,
-    so the next 'up' deploys those files again.
+    so the next 'up' deploys those files again. A second rollback goes one revision further back.
     """
     if names:
         raise InputError(
             "'rollback' takes the whole project back, so it takes no name; for another stack run 'swarm-cli stack "
             "rollback STACK', and for one service 'swarm-cli service rollback SERVICE'."
         )
-    _roll_back(project.stack(), **options)
+    _roll_back(project.stack(), step_back=options["to"] is None, **options)
 
 
 def _roll_back(
-    name: str, *, to: int | None, allow_mount_changes: bool, dry_run: bool, detach: bool, quiet: bool, timeout_s: float
+    name: str,
+    *,
+    to: int | None,
+    allow_mount_changes: bool,
+    dry_run: bool,
+    detach: bool,
+    quiet: bool,
+    timeout_s: float,
+    step_back: bool = False,
 ) -> None:
-    response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run, allow_mount_changes=allow_mount_changes)
+    response = current().client.stacks.rollback(
+        name, to or 0, dry_run=dry_run, allow_mount_changes=allow_mount_changes, step_back=step_back
+    )
     conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
 
 

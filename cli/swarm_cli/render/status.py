@@ -81,7 +81,9 @@ def _stacks(services: Iterable[ServiceRow]) -> list[_Judged]:
 
 
 def _worst(services: Iterable[ServiceRow]) -> ServiceRow:
-    return max(services, key=lambda service: (service.judgement.severity, not service.job))
+    return max(
+        services, key=lambda service: (service.judgement.severity, not service.job, not service.progress.completed)
+    )
 
 
 def _backups(listed: ListBackupsResponse) -> list[_Judged]:

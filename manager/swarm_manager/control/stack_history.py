@@ -30,7 +30,15 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.orchestrate.spec_fates import never_worked
-from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED, judged, last_that_worked
+from swarm_manager.core.orchestrate.stack_outcome import (
+    FAILED,
+    SUCCEEDED,
+    UNFINISHED,
+    is_changed_by_hand,
+    judged,
+    last_that_worked,
+    one_step_back,
+)
 from swarm_manager.core.orchestrate.stack_outcome import request_of as request_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
@@ -111,8 +119,39 @@ def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
     return kept[number or sorted(kept)[-2]]
 
 
-def rollback_target(view: View, stack: Stack, number: int) -> tuple[StackRevision, list[str]]:
+def rollback_target(
+    view: View, stack: Stack, number: int, *, step_back: bool = False, now_ns: int = 0
+) -> tuple[StackRevision, list[str]]:
     """Return the revision with this number, or for 0 the last earlier one that worked, and what to warn of."""
+    history = judged_revisions(view, stack, now_ns)
+    if number or not _has_moved_on(view, history[0]):
+        return _named_or_previous(view, stack, number)
+    step = one_step_back(view, history)
+    if step_back:
+        if step is None:
+            raise _no_way_back(stack)
+        return step, []
+    revision, warnings = _named_or_previous(view, stack, 0)
+    if step is None or step.number != revision.number:
+        warnings.append(_surprise(view, history[0], revision))
+    return revision, warnings
+
+
+def _has_moved_on(view: View, latest: StackRevision) -> bool:
+    """Say whether the revision before the latest is not simply what ran before."""
+    return bool(latest.restores) or (latest.outcome == SUCCEEDED and is_changed_by_hand(view, latest))
+
+
+def _surprise(view: View, latest: StackRevision, target: StackRevision) -> str:
+    if is_changed_by_hand(view, latest):
+        return (
+            f"This goes back to revision {target.number}, past the latest one. To undo only what was changed by hand, "
+            f"choose revision {latest.number}."
+        )
+    return f"The latest revision is a rollback, so this undoes it and returns to revision {target.number}."
+
+
+def _named_or_previous(view: View, stack: Stack, number: int) -> tuple[StackRevision, list[str]]:
     named = find_revision(view, stack, number)
     revision = named if number else last_that_worked(stack.history[1:]) or _last_usable(view, stack)
     if named.outcome not in (FAILED, UNFINISHED):
@@ -130,7 +169,11 @@ def _last_usable(view: View, stack: Stack) -> StackRevision:
     for revision in stack.history[1:]:
         if not any(never_worked(service, revision.version) for service in services):
             return revision
-    raise RefusedError(
+    raise _no_way_back(stack)
+
+
+def _no_way_back(stack: Stack) -> RefusedError:
+    return RefusedError(
         f"Stack {name_of(stack)} has no earlier revision that worked",
         Remedy(
             action="Deploy a corrected version, or choose a revision.",

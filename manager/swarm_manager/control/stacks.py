@@ -136,7 +136,9 @@ class StackRpcs(PreparingServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             stack = find(snapshot, STACK, request.id)
-            revision, warnings = stack_history.rollback_target(snapshot, stack, request.revision)
+            revision, warnings = stack_history.rollback_target(
+                snapshot, stack, request.revision, step_back=request.step_back, now_ns=ns(changes.now)
+            )
             restoring = stack_history.restoring(snapshot, revision)
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run

@@ -15,7 +15,13 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.alerts.ledger import alerting_of
-from swarm_manager.core.overview.route_faults import CHECKING, faults_to_store, measured_fault, stored_fault
+from swarm_manager.core.overview.route_faults import (
+    CHECKING,
+    faults_to_store,
+    forget_past_outages,
+    measured_fault,
+    stored_fault,
+)
 from swarm_manager.core.overview.targets_to_probe import targets_to_probe
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.probes import STEP_S, Probes, Target, Visit
@@ -105,7 +111,9 @@ class RouteProber:
         self._busy.discard(node_id)
 
     def _store_faults(self, view: View, changes: ChangeSetBuilder) -> None:
-        faults = faults_to_store(self._probes, view, self._targets_by_route(view), self._store.clock.read().now_ns)
+        now_ns = self._store.clock.read().now_ns
+        forget_past_outages(self._probes, view, now_ns, time.monotonic())
+        faults = faults_to_store(self._probes, view, self._targets_by_route(view), now_ns)
         if faults != dict(alerting_of(view).route_faults):
             alerting = copy_of(alerting_of(view))
             alerting.ClearField("route_faults")

@@ -552,12 +552,23 @@ class Stacks(_Resource):
         return self._connection.call(lambda stub: stub.GetStackHistory, api.GetRequest(id=name))
 
     def rollback(
-        self, name: str, revision: int = 0, *, dry_run: bool = False, allow_mount_changes: bool | None = None
+        self,
+        name: str,
+        revision: int = 0,
+        *,
+        dry_run: bool = False,
+        allow_mount_changes: bool | None = None,
+        step_back: bool = False,
     ) -> api.DeployStackResponse:
-        """Deploy a revision again, by default the one before the latest; otherwise as `deploy`."""
+        """Deploy a revision again, by default the one before the latest; otherwise as `deploy`.
+
+        With `step_back`, changes by hand are undone first, and a second rollback goes further back.
+        """
         request = api.RollbackStackRequest(
             id=name, revision=revision, dry_run=dry_run, allow_mount_changes=allow_mount_changes, request_id=new_id()
         )
+        if step_back:
+            request.step_back = True
         return self._connection.call(lambda stub: stub.RollbackStack, request)
 
     def remove(

@@ -7,6 +7,10 @@ from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.overview.route_faults import forget_past_outages
+from swarm_manager.core.routes.error_rate import ErrorRate
+from swarm_manager.core.routes.probes import Probes
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.incidents.pager import Paged
@@ -116,6 +120,23 @@ def test_a_database_that_is_down_with_its_dependants(cluster):
     cluster.watch(100)
     assert cluster.phone == ["db.1 does not start", "Update: db.1 does not start"]
     assert "https://blog.test, https://shop.test get errors" in cluster.last_text
+
+
+def test_the_errors_of_a_quiet_site_end_when_its_database_is_back(cluster):
+    with_database(cluster)
+    cluster.crash("db")
+    cluster.run(100)
+    (route_id,) = (route.id for route in route_table(cluster.snapshot).of_service(cluster.service("shop").id))
+    probes = Probes()
+    rate = probes.error_rates[route_id] = ErrorRate()
+    rate.add(12, 12, cluster.now.seconds)
+    rate.judge(0, cluster.now.seconds)
+    forget_past_outages(probes, cluster.snapshot, cluster.now_ns, cluster.now.seconds)
+    assert rate.is_high
+    cluster.mend("db")
+    cluster.run(400)
+    forget_past_outages(probes, cluster.snapshot, cluster.now_ns, cluster.now.seconds)
+    assert not rate.is_high
 
 
 def test_a_consequence_that_outlasts_its_cause_is_sent_then(cluster):

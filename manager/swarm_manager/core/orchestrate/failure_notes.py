@@ -26,14 +26,23 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
         return
     if not runs_once(view, service):
         yield _what_serves(view, service)
-    began_ns = ns(service.update_status.started_at)
-    tried = [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
-    if service.update_status.failed and any(has_run_on_data(task) and not view.is_ready(task) for task in tried):
+    if has_failed_on_data(view, service):
         yield (
             "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
             "one can still read them, or else after restoring a backup."
         )
-    yield from overdue_notes(tried)
+    yield from overdue_notes(_tried(view, service))
+
+
+def has_failed_on_data(view: View, service: Service) -> bool:
+    """Say whether a task of the failed update has run on local data, which it may have converted."""
+    on_data = filter(has_run_on_data, _tried(view, service))
+    return bool(service.update_status.failed) and not all(map(view.is_ready, on_data))
+
+
+def _tried(view: View, service: Service) -> list[Task]:
+    began_ns = ns(service.update_status.started_at)
+    return [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
 
 
 def overdue_notes(tasks: Iterable[Task]) -> Iterator[str]:

@@ -62,6 +62,31 @@ def last_that_worked(revisions: Sequence[StackRevision]) -> StackRevision | None
     return next((revision for revision in revisions if revision.outcome not in (FAILED, UNFINISHED)), None)
 
 
+def one_step_back(view: View, history: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the revision that worked before what runs now, and never one that a rollback has left."""
+    latest = history[0]
+    if latest.outcome == SUCCEEDED and is_changed_by_hand(view, latest):
+        return latest
+    kept = {revision.number: revision for revision in history}
+    if latest.restores and latest.outcome != SUCCEEDED:
+        return kept.get(latest.restores)  # the last step is not done yet
+    origin = latest.number
+    while origin in kept and kept[origin].restores:
+        origin = kept[origin].restores
+    return last_that_worked([revision for revision in history if revision.number < origin])
+
+
+def is_changed_by_hand(view: View, revision: StackRevision) -> bool:
+    """Say whether a service has got other containers since the latest revision, as by `service update`."""
+    for deployed in request_of(revision).services:
+        service = view.named(SERVICE, deployed.annotations.name)
+        if service is None or _release_version(service) <= revision.version:
+            continue
+        if _essentials(service.spec)[:-1] != _essentials(deployed)[:-1]:  # a stop does not count
+            return True
+    return False
+
+
 def way_back(view: View, service: Service) -> Remedy | None:
     """Return how to undo the deploy that gave the service its containers, if that deploy has not succeeded."""
     stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))

@@ -12,7 +12,7 @@ from swarm_manager.core.data.homes import homes
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.routes.memo import Memo
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import is_assigned, is_live, proven_since_ns
 from swarm_manager.core.state.snapshot import View
 
 #: The host in `db`, `db:5432` or `postgres://user:password@db/shop`.
@@ -69,6 +69,16 @@ def dependents(view: View, service_ids: set[str]) -> set[str]:
         found |= new
         unvisited.extend(new)
     return found - service_ids
+
+
+def supplied_since_ns(view: View, service_id: str) -> int:
+    """Return since when the services that this one needs have been up. Those that are down now do not count."""
+    users = _users.get((view.services,), lambda: _users_by_service(view))
+    up_since_ns = [0]
+    for needed_id in (key for key, user_ids in users.items() if service_id in user_ids):
+        ready = filter(view.is_ready, view.tasks_of_service(needed_id).values())
+        up_since_ns.append(min(map(proven_since_ns, ready), default=0))
+    return max(up_since_ns)
 
 
 def _users_by_service(view: View) -> dict[str, set[str]]:

@@ -225,6 +225,8 @@ def _join_incidents(view: View, problems: Sequence[Problem]) -> None:
         first = by_id[first_id]
         first.severity = max(problem.severity for problem in incident)
         take_over_names(first, incident)
+        if first.down_sites:
+            first.severity = SEVERITY_ERROR
         write_serving_sites(view, first, incident, without_answers, in_doubt)
 
 

@@ -15,6 +15,7 @@ from swarm_api.routes_pb2 import RouteTarget
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.proofs import is_overdue
+from swarm_manager.core.overview.lost_nodes import supplied_since_ns
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.snapshot import View
@@ -53,6 +54,18 @@ def stored_faults(view: View) -> Mapping[str, RouteFault]:
 def stored_fault(view: View, route: EffectiveRoute, *_: object) -> RouteFault | None:
     """Measure a route by the state alone, as any manager can. That finds problems, but proves no success."""
     return stored_faults(view).get(route.id)
+
+
+def forget_past_outages(probes: Probes, view: View, now_ns: int, now_s: float) -> None:
+    """Drop the errors of routes from before a service that they need came back.
+
+    A quiet site would stay `failing` until enough new requests had come. `now_s` is the clock of the probes.
+    """
+    routes = route_table(view).routes
+    for route_id, rate in probes.error_rates.items():
+        if rate.is_high and route_id in routes:
+            since_ns = max((supplied_since_ns(view, key) for key in routes[route_id].service_ids), default=0)
+            rate.judge(now_s - (now_ns - since_ns) / SECOND_NS, now_s)
 
 
 def faults_to_store(

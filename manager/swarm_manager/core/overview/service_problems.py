@@ -12,7 +12,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.orchestrate.budget import way_past
-from swarm_manager.core.orchestrate.failure_notes import failure_notes
+from swarm_manager.core.orchestrate.failure_notes import failure_notes, has_failed_on_data
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.orchestrate.reconciler import slot_key
@@ -171,12 +171,15 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
         what, action, command = "update", "Roll it back, or deploy a corrected version.", "rollback"
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
     notes = failure_notes(view, service) if update.failed else ()
+    remedy = way_back(view, service) or alone
+    if has_failed_on_data(view, service):  # an alert cuts a long reason short, and this must not get lost
+        remedy.action = f"First check that the earlier version can read the changed data. {remedy.action}"
     return Problem(
         kind="update_paused",
         severity=SEVERITY_WARNING,
         title=f"The {what} of {name} {'has failed' if update.failed else 'is paused'}",
         reason=" ".join((sentence(reason), *notes)),
-        remedy=way_back(view, service) or alone,
+        remedy=remedy,
         since=update.started_at,
         log_task_id=_with_log(view, failures),
     )

@@ -4,7 +4,10 @@ import json
 import re
 
 import pytest
+from swarm_api.kinds import STACK
 from swarm_cli import main
+from swarm_manager.core.orchestrate.stack_outcome import judged
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.shop.advice import parse
 from tests.unit.cli.shop.running import ADMIN, DATA_NODE, DEPLOYER, FAILED_DEPLOY, HEALTHY, NODE_DOWN
@@ -55,6 +58,32 @@ def test_rollback_takes_the_project_back_to_the_release_that_worked(shop_in):
     shop.cluster.run(600)
     for service in ("shop_web", "shop_migrate"):
         assert shop.cluster.service(service).spec.task.container.image_pin == old[0]
+
+
+def test_a_second_rollback_goes_further_back(shop_in):
+    shop = shop_in(HEALTHY)
+    second = shop.images_of("shop_web")
+    assert shop.release().code == 0
+    third = shop.images_of("shop_web")
+    shop.must("rollback")
+    assert shop.images_of("shop_web") == second
+    assert "undoes it" in shop.run("stack rollback --dry-run").err
+    shop.must("rollback")
+    assert shop.images_of("shop_web") not in (second, third)
+    assert "no earlier revision that worked" in shop.run("rollback").err
+
+
+def test_rollback_undoes_a_change_by_hand_and_keeps_the_latest_revision(shop_in):
+    shop = shop_in(HEALTHY)
+    latest = shop.images_of("shop_web")
+    stack = copy_of(shop.cluster.get(STACK, "shop"))  # the shop runs no loop that records outcomes
+    stack.history[0].CopyFrom(judged(shop.cluster.snapshot, stack, stack.history[0], shop.cluster.core.now_ns))
+    shop.cluster.put(stack)
+    shop.must("service update --env-add BY=hand shop_web")
+    assert "past the latest one" in shop.run("stack rollback --dry-run").err
+    shop.must("rollback")
+    assert shop.images_of("shop_web") == latest
+    assert "BY=hand" not in shop.cluster.service("shop_web").spec.task.container.env
 
 
 def test_rollback_with_the_name_of_a_service_changes_nothing(shop_in):
