@@ -21,6 +21,12 @@ NEW_FEATURES: dict[str, str] = {
     "Mount.volume_owner": "An owner for a new volume",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
     "RollbackStackRequest.step_back": "The rollback of a project",
+    "FollowStackRequest": "Following a repository",
+    "SyncStackRequest": "Following a repository",
+    "UnfollowStackRequest": "Following a repository",
+    "GetStackFollowRequest": "Following a repository",
+    "ListStackFollowsRequest": "Following a repository",
+    "ScanHostKeysRequest": "Following a repository",
 }
 
 _FEATURES_OF_0_4 = {

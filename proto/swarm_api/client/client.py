@@ -76,6 +76,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
+    from swarm_api.client._follows import Follows
     from swarm_api.client._log_drain import LogDrain
     from swarm_api.client._reboots import Reboots
     from swarm_api.client.alerts import Alerts
@@ -204,6 +205,13 @@ class Client:
         from swarm_api.client._reboots import Reboots
 
         return Reboots(self.connection)
+
+    @cached_property
+    def follows(self) -> "Follows":
+        """Requests about stacks that follow git repositories."""
+        from swarm_api.client._follows import Follows
+
+        return Follows(self.connection)
 
     @cached_property
     def floating_addresses(self) -> "FloatingAddresses":
