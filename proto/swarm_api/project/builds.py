@@ -60,7 +60,7 @@ def run_builds(
     """
     local: set[str] = set()
     for step in reversed(steps):  # this machine's Docker sees only the bases that it has built
-        if builder.local or step.build.service in local or _needs_docker(step):
+        if builder.local or step.build.service in local or needs_docker(step):
             local.update(wanted.service for wanted in (step.build, *step.bases.values()))
     latest: dict[str, tuple[object, _Result]] = {}  # by image: how it was built, and the result
     for step in steps:
@@ -79,7 +79,8 @@ def run_builds(
         yield wanted, result.digest
 
 
-def _needs_docker(step: Step) -> bool:
+def needs_docker(step: Step) -> bool:
+    """Say whether a build has an option that only this machine's Docker offers."""
     wanted = step.build
     is_typed_cache = any("=" in source for source in wanted.options.cache_from)  # type=local,src=...
     return bool(

@@ -34,6 +34,8 @@ def deploy(
     allow_mount_changes: bool = False,
     builder: Builder | None = None,
     progress: Progress = ignore,
+    folder: str = "",
+    commit: str = "",
 ) -> DeployStackResponse:
     """Deploy a project as `stack`, by default under its own name. Return when that is committed, before tasks run.
 
@@ -41,6 +43,7 @@ def deploy(
     whether images are built; None builds those that are found nowhere.  The services in `recreate` get new tasks even
     if nothing changes.  `allow_mount_changes` goes on although a service would lose sight of its data.  The managers'
     warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
+    `folder` and `commit` say where the project is from, if its place on this machine does not.
 
     Raises ComposeError, ImageError and the client's errors.
     """
@@ -56,8 +59,8 @@ def deploy(
     for warning in conversion.warnings:
         progress(Event("warning", warning))
     request = conversion.request
-    request.folder = bytes(project.folder.resolve()).decode(errors="replace")
-    if not dry_run and (commit := commit_of(project.folder)):
+    request.folder = folder or bytes(project.folder.resolve()).decode(errors="replace")
+    if not dry_run and (commit := commit or commit_of(project.folder)):
         request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes

@@ -1,0 +1,110 @@
+"""Keeps the loader and the builds inside a clone. Paths count by where they really lead, after all links."""
+
+import errno
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from swarm_api.compose.convert import convert
+from swarm_api.compose.convert_build import Build
+from swarm_api.compose.file_source import DiskFiles, Listing
+from swarm_api.compose.load import Project
+from swarm_api.compose.paths import is_remote
+from swarm_api.project.build_order import build_steps
+from swarm_api.project.builds import needs_docker
+
+from swarm_manager.git_checkout.remote import CheckoutError
+
+
+class CloneFiles(DiskFiles):
+    """The files of a clone, and only the given variables. No answer depends on what is outside the clone."""
+
+    def __init__(self, clone: Path, folder: Path, variables: Mapping[str, str]) -> None:
+        """`clone` has no links in it, and relative paths begin in `folder`."""
+        self._clone = clone
+        self._folder = folder
+        self._outside: set[str] = set()  # what the loader has looked for as a file of the project
+        self.environ = {"PWD": ".", **variables}  # without it, `${PWD}/data` would be `/data` of the nodes
+
+    def contains(self, path: str | Path) -> bool:
+        """Say whether a path leads to a place in the clone."""
+        return "\0" not in str(path) and Path(os.path.realpath(self._folder / path)).is_relative_to(self._clone)
+
+    def as_written(self, text: str) -> str:
+        """Rewrite the paths in a message so that they begin at the top of the repository."""
+        around = self._clone.parent
+        return text.replace(str(self._clone), ".").replace(f"{around}/~", "~").replace(str(around), "..")
+
+    def working_folder(self) -> Path:
+        return self._folder
+
+    def with_home(self, path: str) -> str:
+        return f"{self._clone.parent}/{path}" if path.startswith("~") else path
+
+    def node_path(self, path: str) -> str:
+        if path in self._outside or Path(path).is_relative_to(self._clone.parent):
+            raise ValueError(f"{path} is not sent from the repository, and no node has it; write an absolute path")
+        return path
+
+    def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        return super().read(self._inside(path), limit_bytes)
+
+    def exists(self, path: str | Path) -> bool:
+        """What is outside counts as present, so that it is refused and not taken for a new folder for data."""
+        if self.contains(path):
+            return super().exists(self._folder / path)
+        self._outside.add(str(path))
+        return True
+
+    def is_file(self, path: str | Path) -> bool:
+        return self.contains(path) and super().is_file(self._folder / path)
+
+    def size(self, path: Path) -> int:
+        return super().size(self._inside(path))
+
+    def mode(self, path: Path) -> int:
+        return super().mode(self._inside(path))
+
+    def owner(self, path: Path) -> tuple[int, int]:  # noqa: ARG002 - git records none, and ours differs in each clone
+        return 0, 0
+
+    def walk(self, folder: Path) -> Iterator[Listing]:
+        if self.contains(folder):
+            yield from super().walk(self._folder / folder)
+        else:
+            self._outside.add(str(folder))
+
+    def _inside(self, path: str | Path) -> Path:
+        if not self.contains(path):
+            raise OSError(errno.EACCES, "it leads out of the repository")
+        return self._folder / path
+
+
+def check_builds(project: Project, stack: str, files: CloneFiles) -> None:
+    """Raise CheckoutError if a build needs more than the clone and a node. Builds read the disk without `files`."""
+    builds = convert(project, stack).builds
+    for build in builds:  # before their Dockerfiles are read for the order
+        _check_paths(build, files)
+    for step in build_steps(project, stack, builds):
+        _check_paths(step.build, files)
+        if needs_docker(step):
+            raise CheckoutError(
+                f"The build of {step.build.service} has an option that nodes lack, such as 'additional_contexts' with "
+                "a folder, or 'cache_to'; remove it, or build the image elsewhere."
+            )
+
+
+def _check_paths(build: Build, files: CloneFiles) -> None:
+    if build.ssh:
+        raise CheckoutError(
+            f"The build of {build.service} asks for 'ssh', but a followed stack has no ssh agent; "
+            "use a build secret from a variable."
+        )
+    paths: list[str | Path] = [source for source in build.secrets.values() if isinstance(source, Path)]
+    if not is_remote(build.context):
+        paths += [build.context, build.dockerfile, f"{build.dockerfile}.dockerignore", f"{build.context}/.dockerignore"]
+    for path in paths:
+        if not files.contains(path):
+            raise CheckoutError(
+                f"The build of {build.service} reads {path}, which leads out of the repository; commit the file itself."
+            )

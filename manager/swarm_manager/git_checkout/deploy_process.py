@@ -1,0 +1,129 @@
+"""The process that deploys a clone. It reads a job from standard input, logs to standard error, and prints the result.
+
+It starts as root, because Python or Raftswarm may be installed where only root can read. It imports all that it will
+need, and gives up root before it touches the repository.
+"""
+
+import importlib
+import json
+import os
+import pkgutil
+import sys
+from pathlib import Path
+
+from swarm_api import client as client_package
+from swarm_api import compose, defaults
+from swarm_api.client.access import Access, Endpoint
+from swarm_api.client.client import Client
+from swarm_api.client.errors import ClientError, ConflictError, FullError, NoManagerError, StreamBrokenError
+from swarm_api.compose import ComposeError, NoFileError
+from swarm_api.compose._notes import Note, is_news
+from swarm_api.compose.load import Project
+from swarm_api.compose.schema import schema
+from swarm_api.control_pb2 import StackChange
+from swarm_api.project import Event, deploy, load
+
+from swarm_manager.git_checkout.attempt import Job
+from swarm_manager.git_checkout.clone_files import CloneFiles, check_builds
+from swarm_manager.git_checkout.remote import CheckoutError
+
+_CALL_BUDGET_S = 60.0
+_OUTAGES = (NoManagerError, StreamBrokenError, FullError, ConflictError)
+_LATE_IMPORTS = ("difflib", "idna", "idna.uts46data", "encodings.idna", "encodings.punycode", "encodings.utf_8_sig")
+
+
+def main() -> None:
+    """Do the job, and print how it ended."""
+    job = Job(*json.load(sys.stdin))
+    _import_everything()
+    _give_up_root(job.group)
+    clone = Path(job.clone)
+    chosen = Path(os.path.normpath(clone / job.path.lstrip("/")))
+    is_folder = os.path.isdir(chosen)  # noqa: PTH112 - never raises
+    files = CloneFiles(clone, chosen if is_folder else chosen.parent, job.variables)
+    result: dict[str, object]
+    try:
+        project = _load(job, files, chosen, is_folder=is_folder)
+        result = {"is_changed": _deploy(job, project, files)}
+    except (CheckoutError, ComposeError, ClientError) as error:
+        result = {"error": files.as_written(str(error)), "is_outage": _is_outage(error)}
+    except MemoryError:
+        text = f"The project needs more than {defaults.GIT_MEMORY_BYTES // 2**20} MiB to load; make it smaller."
+        result = {"error": text, "is_outage": False}
+    json.dump(result, sys.stdout)
+
+
+def _import_everything() -> None:
+    for package in (compose, client_package):
+        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+            importlib.import_module(module.name)
+    for name in _LATE_IMPORTS:
+        importlib.import_module(name)
+    schema()
+
+
+def _give_up_root(group: int) -> None:
+    os.setgroups([])
+    os.setresgid(group, group, group)
+    os.setresuid(group, group, group)
+    os.environ["PATH"] = "/nonexistent"  # git would obey the settings of a repository that is committed in this one
+
+
+def _load(job: Job, files: CloneFiles, chosen: Path, *, is_folder: bool) -> Project:
+    if not (files.contains(chosen) and files.exists(chosen)):
+        raise CheckoutError(f"The commit has no file or folder '{job.path}'; add it, or follow another path.")
+    try:
+        return load([] if is_folder else [chosen.name], name=job.stack, is_for_convert=True, files=files)
+    except NoFileError:
+        raise CheckoutError(
+            f"The commit has no compose file in '{job.path or '.'}'; add one, or follow another path."
+        ) from None
+
+
+def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
+    """Build and deploy the project, and return whether that has changed anything."""
+    notes: list[Note] = []
+
+    def log(text: str, end: str = "\n") -> None:
+        sys.stderr.write(files.as_written(text) + end)
+        sys.stderr.flush()
+
+    def show(event: Event) -> None:
+        if isinstance(event.text, Note):  # only the answer tells whether it is news
+            notes.append(event.text)
+        elif event.kind == "output":
+            log(event.text, end="")
+        else:
+            log(str(event))
+
+    check_builds(project, job.stack, files)
+    with Client(Access((Endpoint(f"unix:{job.socket}"),)), budget_s=_CALL_BUDGET_S) as client:
+        response = deploy(
+            client, project, stack=job.stack, build=True, folder=job.folder, commit=job.commit, progress=show
+        )
+    for note in notes:
+        if is_news(note, job.stack, response.changes):
+            log(f"Note: {note}")
+    for warning in response.warnings:
+        log(f"Warning: {warning}")
+    changes = [change for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
+    for change in changes:
+        action = StackChange.Action.Name(change.action).removeprefix("ACTION_").lower()
+        log(f"{change.name}: {action}")
+    for decision in response.notes:
+        log(decision)
+    if not changes:
+        log("Nothing has changed.")
+    return bool(changes)
+
+
+def _is_outage(error: Exception) -> bool:
+    """Say whether the cluster has failed, and not the commit."""
+    if isinstance(error, _OUTAGES) or isinstance(error.__cause__, _OUTAGES):
+        return True
+    detail = error.detail if isinstance(error, ClientError) else None
+    return detail is not None and detail.remedy.rpc == "ListNodes"  # no node is ready to build
+
+
+if __name__ == "__main__":
+    main()
