@@ -5,7 +5,6 @@ import base64
 import re
 import shutil
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple
 
 from swarm_api import defaults

@@ -17,7 +17,7 @@ _WITH_LOGIN = re.compile(r"https?://[^/]*@|\w+://[^/@]*:[^/]*@")
 _HOST_KEY = re.compile(r"(?:([^@\s]\S*)\s+)??((?:ssh|ecdsa)-[\w@.-]+)\s+(AAAA[A-Za-z0-9+/]+=*)(?:\s.*)?")
 _MAX_URL_LENGTH = 1024
 _MAX_PORT = 65535
-_TOKEN_USER = "x-access-token"  # servers that take a token alone ignore the name
+_ANY_USER = "x-access-token"  # servers that take a token alone ignore the name
 
 
 class CheckoutError(Exception):
@@ -117,7 +117,7 @@ def user_and_token(login: bytes) -> tuple[str, str]:
             is_outage=True,
         )
     user, colon, token = text.partition(":")
-    return (user or _TOKEN_USER, token) if colon else (_TOKEN_USER, text)
+    return (user or _ANY_USER, token) if colon else (_ANY_USER, text)
 
 
 def _text_of(login: bytes) -> str:

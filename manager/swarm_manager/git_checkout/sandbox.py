@@ -20,7 +20,7 @@ from swarm_api import defaults
 
 from swarm_manager.git_checkout.remote import CheckoutError
 
-_PARENT = Path("/var/tmp")  # on a disk, while /tmp may be in memory
+_PARENT = Path("/var/tmp")  # noqa: S108 - a name that is taken is skipped. It is on a disk, while /tmp may be in memory
 _PREFIX = "raftswarm-git-"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _PART_BYTES = 64 * 1024
