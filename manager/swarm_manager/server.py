@@ -64,6 +64,7 @@ from swarm_manager.leader.address_mover import AddressMover
 from swarm_manager.leader.alert_keeper import keep_alerts
 from swarm_manager.leader.alert_sender import AlertSender
 from swarm_manager.leader.announcement import Announcement
+from swarm_manager.leader.autoscaler import Autoscaler
 from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
@@ -403,6 +404,7 @@ class Manager:
                 "autopilot": Autopilot(store).run,
                 "volumes": VolumeMover(store, self._tunnels).run,
                 "revisions": partial(judge_revisions, store),
+                "autoscaling": Autoscaler(store, self._tunnels).run,
                 "data": DataFinder(store, self._tunnels).run,
                 "backups": BackupRunner(store, self._tunnels).run,
                 "restores": RestoreRunner(store, self._tunnels).run,

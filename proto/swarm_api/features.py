@@ -19,6 +19,7 @@ NEW_FEATURES: dict[str, str] = {
     "Mount.bind_any_node": "Saying whether a folder holds its tasks",
     "Mount.project_folder": "A writable folder of the project",
     "Mount.volume_owner": "An owner for a new volume",
+    "ServiceSpec.autoscale": "Autoscaling",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
     "RollbackStackRequest.step_back": "The rollback of a project",
     "FollowStackRequest": "Following a repository",

@@ -1846,6 +1846,7 @@ class Service(_message.Message):
     REBALANCE_IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     DEFAULT_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     OUTCOMES_FIELD_NUMBER: _builtins.int
+    AUTOSCALED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1873,7 +1874,7 @@ class Service(_message.Message):
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
     def spec_version(self) -> _types_pb2.Version:
-        """changes only when the spec does"""
+        """changes only when the spec does, and not by autoscaling"""
 
     @_builtins.property
     def previous_spec(self) -> _specs_pb2.ServiceSpec: ...
@@ -1929,6 +1930,8 @@ class Service(_message.Message):
     def outcomes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SpecOutcome]:
         """of the specs in `history` with which a release ended"""
 
+    @_builtins.property
+    def autoscaled(self) -> Global___Autoscaled: ...
     def __init__(
         self,
         *,
@@ -1963,14 +1966,47 @@ class Service(_message.Message):
         rebalance_ignores_budget: _builtins.bool = ...,
         default_memory_bytes: _builtins.int = ...,
         outcomes: _abc.Iterable[Global___SpecOutcome] | None = ...,
+        autoscaled: Global___Autoscaled | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class Autoscaled(_message.Message):
+    """The latest change of a service's count by autoscaling. Such a change makes no version of the spec."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """counts these changes"""
+    cause: _builtins.str
+    """a clause"""
+    @_builtins.property
+    def at(self) -> _timestamp_pb2.Timestamp:
+        """when it was made"""
+
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        at: _timestamp_pb2.Timestamp | None = ...,
+        cause: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "cause", b"cause", "number", b"number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Autoscaled: _TypeAlias = Autoscaled  # noqa: Y015
 
 @_typing.final
 class Retiring(_message.Message):

@@ -289,6 +289,7 @@ class ServiceRow(_message.Message):
     UPDATE_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    AUTOSCALE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the service"""
     name: _builtins.str
@@ -303,6 +304,8 @@ class ServiceRow(_message.Message):
     """its tasks run to an end"""
     version: _builtins.int
     """changes with the service's object"""
+    autoscale: _builtins.str
+    """its range, as `service ls` shows it; empty: it has a fixed count"""
     @_builtins.property
     def judgement(self) -> Global___Judgement:
         """what its progress amounts to"""
@@ -333,10 +336,11 @@ class ServiceRow(_message.Message):
         update: _objects_pb2.UpdateStatus | None = ...,
         ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
         version: _builtins.int = ...,
+        autoscale: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["judgement", b"judgement", "progress", b"progress", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "image", b"image", "job", b"job", "judgement", b"judgement", "mode", b"mode", "name", b"name", "ports", b"ports", "progress", b"progress", "stack", b"stack", "update", b"update", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "id", b"id", "image", b"image", "job", b"job", "judgement", b"judgement", "mode", b"mode", "name", b"name", "ports", b"ports", "progress", b"progress", "stack", b"stack", "update", b"update", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1100,6 +1100,7 @@ class ServiceSpec(_message.Message):
     BACKUPS_FIELD_NUMBER: _builtins.int
     MAX_UNAVAILABLE_FIELD_NUMBER: _builtins.int
     RECREATIONS_FIELD_NUMBER: _builtins.int
+    AUTOSCALE_FIELD_NUMBER: _builtins.int
     rebalance: _builtins.bool
     """allow a rebalance to move its tasks"""
     exposed_port: _builtins.int
@@ -1138,6 +1139,10 @@ class ServiceSpec(_message.Message):
     def recreations(self) -> _containers.RepeatedCompositeFieldContainer[Global___MountRecreation]:
         """a change replaces no task"""
 
+    @_builtins.property
+    def autoscale(self) -> Global___Autoscale:
+        """lets the load set `replicated.replicas`"""
+
     def __init__(
         self,
         *,
@@ -1157,16 +1162,51 @@ class ServiceSpec(_message.Message):
         backups: _abc.Iterable[Global___MountBackup] | None = ...,
         max_unavailable: _builtins.int = ...,
         recreations: _abc.Iterable[Global___MountRecreation] | None = ...,
+        autoscale: Global___Autoscale | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "autoscale", b"autoscale", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "max_unavailable", b"max_unavailable", "mode", b"mode", "rebalance", b"rebalance", "recreations", b"recreations", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "autoscale", b"autoscale", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "max_unavailable", b"max_unavailable", "mode", b"mode", "rebalance", b"rebalance", "recreations", b"recreations", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_mode: _TypeAlias = _typing.Literal["replicated", "global", "replicated_job", "global_job"]  # noqa: Y015
     _WhichOneofArgType_mode: _TypeAlias = _typing.Literal["mode", b"mode"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_mode) -> _WhichOneofReturnType_mode | None: ...
 
 Global___ServiceSpec: _TypeAlias = ServiceSpec  # noqa: Y015
+
+@_typing.final
+class Autoscale(_message.Message):
+    """The range in which a service's replicas follow its load. With two targets, the one that needs more replicas counts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MIN_REPLICAS_FIELD_NUMBER: _builtins.int
+    MAX_REPLICAS_FIELD_NUMBER: _builtins.int
+    NANO_CPUS_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    min_replicas: _builtins.int
+    """at least 1"""
+    max_replicas: _builtins.int
+    """at least `min_replicas`"""
+    nano_cpus: _builtins.int
+    """what each replica should use, in billionths of a core; 0: no such target"""
+    requests: _builtins.float
+    """what each replica should get a second through routes; 0: no such target"""
+    def __init__(
+        self,
+        *,
+        min_replicas: _builtins.int = ...,
+        max_replicas: _builtins.int = ...,
+        nano_cpus: _builtins.int = ...,
+        requests: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_replicas", b"max_replicas", "min_replicas", b"min_replicas", "nano_cpus", b"nano_cpus", "requests", b"requests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Autoscale: _TypeAlias = Autoscale  # noqa: Y015
 
 @_typing.final
 class MountBackup(_message.Message):

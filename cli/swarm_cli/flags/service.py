@@ -19,6 +19,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_cli.flags.autoscale import autoscale_options
 from swarm_cli.flags.container import single_options
 from swarm_cli.flags.param_type import CPUS, DURATION, PAIR, SIZE, Number, ParamType, Words, enum_choice
 from swarm_cli.flags.schedule import schedule_options
@@ -46,6 +47,7 @@ def shared_options(command: _Command) -> _Command:
     options: list[Callable[[Any], Any]] = [
         option("--replicas", type=Number(min=0), help="Number of tasks."),
         option("--max-concurrent", type=Number(min=0), help="Number of job tasks to run concurrently."),
+        *autoscale_options(),
         *schedule_options(),
         option("--hostname", metavar="NAME", help="Container hostname."),
         option("--user", "-u", metavar="USER[:GROUP]", help="Username or UID, and optionally group, in the container."),

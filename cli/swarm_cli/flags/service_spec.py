@@ -24,6 +24,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_cli.flags.autoscale import apply_autoscale
 from swarm_cli.flags.container import apply_container_flags, change_items, change_pairs, warn_of_absent
 from swarm_cli.flags.routes import apply_routes
 from swarm_cli.flags.schedule import apply_schedule
@@ -36,6 +37,7 @@ def apply_flags(spec: ServiceSpec, flags: Flags) -> None:
     """Apply the given flags to `spec`.  ValueError when two contradict each other."""
     for apply in (
         _apply_mode,
+        apply_autoscale,
         apply_schedule,
         _apply_container,
         _apply_attachments,

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 
 from swarm_manager.control import (
     address_checks,
+    autoscale_checks,
     guard_checks,
     label_reach,
     mounts,
@@ -26,6 +27,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
     quota_checks.review(view, changes, reply)  # first, because the others take longer for a huge request
     mounts.review(view, changes, reply)
+    autoscale_checks.review(view, changes, reply)
     address_checks.review(view, changes.change_set, reply)
     label_reach.review(view, changes, reply)
     route_checks.review(view, changes.change_set, reply)

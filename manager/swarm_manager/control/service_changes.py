@@ -14,7 +14,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError, plan_action
 
-from swarm_manager.control import guard_checks, protection_checks
+from swarm_manager.control import autoscale_checks, guard_checks, protection_checks
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
@@ -79,6 +79,10 @@ class ServiceChangeRpcs(ServicerBase):
         reply = PreviewServiceChangeResponse(warnings=dict.fromkeys(warnings))
         changes = ChangeSetBuilder()
         changes.update(changed)
+        try:
+            autoscale_checks.review(view, changes, reply)
+        except RefusedError as refusal:
+            reply.warnings.append(str(refusal))
         guard_checks.review(view, changes.change_set, reply)
         protection_checks.review(view, changes.change_set, reply)
         return reply

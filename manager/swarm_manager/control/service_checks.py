@@ -142,6 +142,7 @@ def _refuse_other_name_or_mode(old: ServiceSpec, new: ServiceSpec) -> None:
 def _refuse_too_many_copies(spec: ServiceSpec) -> None:
     """Each task has a copy of the spec, and one plan makes all of them: every leader would run out of memory."""
     count = spec.replicated.replicas or spec.replicated_job.total_completions or spec.replicated_job.max_concurrent
+    count = max(count, spec.autoscale.max_replicas)
     if (size_bytes := count * spec.ByteSize()) > MAX_TASKS_SIZE_BYTES:
         raise RefusedError(
             f"The {count} tasks of service {spec.annotations.name} would take {size_bytes >> 20} MiB of each manager's "

@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import Remedy, Share, TaskState
 
 from swarm_manager.core.orchestrate.budget import has_budget
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
+from swarm_manager.core.orchestrate.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.orchestrate.spec_changes import (
     is_other_job,
@@ -276,7 +277,8 @@ def restarted_task(service: Service, task: Task) -> Task:
 
 def rolled_back(service: Service, to_version: int, at: Timestamp) -> Service:
     """The service with its previous spec, or that of a kept version, and a rollback to it started; ends a canary."""
-    return returned_to(service, _kept_spec(service, to_version) if to_version else previous_spec(service), at)
+    earlier = _kept_spec(service, to_version) if to_version else previous_spec(service)
+    return returned_to(service, with_kept_count(service.spec, earlier), at)
 
 
 def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:

@@ -26,6 +26,7 @@ from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
+from swarm_manager.control.autoscale_checks import counted_update
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import refuse_over_budget
 from swarm_manager.control.image_notes import record_images
@@ -51,6 +52,7 @@ from swarm_manager.control.service_updates import (
 )
 from swarm_manager.control.writes import write
 from swarm_manager.core.orchestrate.budget import charged
+from swarm_manager.core.orchestrate.kept_count import within_range
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.schedule.pipeline import waiting_successor
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -125,6 +127,7 @@ class ServiceRpcs(PreparingServicer):
                 raise RefusedError(f"Service {name} was removed; its last tasks are being stopped.")
             _refuse_stale(service, request.version.index)
             at = changes.now
+            about_count: list[str] = []
             if request.task_ids:
                 _restart_tasks(snapshot, changes, service, request)
                 return UpdateServiceResponse(service=service)
@@ -140,11 +143,12 @@ class ServiceRpcs(PreparingServicer):
                     changed = service
             else:
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
+                spec, about_count = counted_update(service.spec, spec)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
                 changed = retried_if_corrected(snapshot, service, changed, at)
             changed = accepting_rollback(snapshot, changed)
             changes.mounts = prepared.mount_terms(needs_consent=needs_consent(request))
-            warnings = [*prepared.warnings, *backup_warnings(snapshot, changed.spec)]
+            warnings = [*prepared.warnings, *about_count, *backup_warnings(snapshot, changed.spec)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:
@@ -204,7 +208,8 @@ def _new_acyclic_service(view: View, spec: ServiceSpec) -> Service:
 
 def new_service(view: View, spec: ServiceSpec, *, is_rollback: bool = False) -> Service:
     """The service of this spec, if it can be created in the present state; the caller refuses cycles."""
-    return Service(id=new_id(), spec=resolve_spec(view, spec, is_rollback=is_rollback), spec_changed_by=caller_name())
+    resolved = within_range(resolve_spec(view, spec, is_rollback=is_rollback))
+    return Service(id=new_id(), spec=resolved, spec_changed_by=caller_name())
 
 
 def _refuse_stale(service: Service, decided_on: int) -> None:

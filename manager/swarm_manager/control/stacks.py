@@ -66,6 +66,7 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.kept_count import within_range
 from swarm_manager.core.orchestrate.missing_images import hold_for_missing_images
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
@@ -381,12 +382,14 @@ class Deployment:
             self._create(new_service(self._txn, spec, is_rollback=bool(self._restores)))
             return
         stays_replicated = existing.spec.HasField("replicated") and mode_of(spec) == "replicated"
-        if spec.annotations.name in self._request.keep_replicas and stays_replicated:
+        follows_load = spec.HasField("autoscale") and spec.replicated.replicas > 0
+        if (follows_load or spec.annotations.name in self._request.keep_replicas) and stays_replicated:
             had = existing.spec.replicated
             spec.replicated.replicas = had.replicas or had.stopped_replicas or spec.replicated.replicas
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
-        changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores)))
+        resolved = resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores))
+        changed = self._with_spec(existing, within_range(resolved))
         if existing.retiring.pruned:  # it was reported as removed, and comes back with the tasks that it still has
             changed = copy_of(changed)
             changed.retiring.pruned = False

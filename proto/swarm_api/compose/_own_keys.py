@@ -25,7 +25,7 @@ _SPECIMEN: dict[str, Any] = {
     "services": {
         "web": {
             "image": "web",
-            "deploy": {"x-schedule": "@daily", "update_config": {}, "rollback_config": {}},
+            "deploy": {"x-autoscale": {}, "x-schedule": "@daily", "update_config": {}, "rollback_config": {}},
             "ports": [{"target": 80}],
             "volumes": [
                 {"type": "volume", "source": "data", "target": "/data"},
@@ -49,6 +49,7 @@ _OTHER_WORDS = frozenset({"locale", "locales", "router", "routers", "scheduler"}
 _SYNONYMS = {
     **dict.fromkeys(("allowedips", "ipallowlist", "ipwhitelist"), "allowedaddresses"),
     **dict.fromkeys(("ready", "readinessprobe"), "readiness"),
+    **dict.fromkeys(("autoscaler", "autoscaling"), "autoscale"),
     "disruptionbudget": "maxunavailable",
 }
 #: Words that may mean a key of ours, but only where that works.

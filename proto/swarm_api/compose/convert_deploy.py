@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from swarm_api.compose._autoscale import apply_autoscale
 from swarm_api.compose.section import Section, scalar_text, texts, texts_by_key
 from swarm_api.defaults import MAX_REPLICAS
 from swarm_api.spec.affinities import affinity_from_text
@@ -53,6 +54,7 @@ def apply_deploy(spec: ServiceSpec, service: Section) -> None:
     for key, config in (("update_config", spec.update), ("rollback_config", spec.rollback)):
         if key in deploy:
             _update(config, deploy.section(key))
+    apply_autoscale(spec, deploy)
     spec.max_unavailable = deploy.parse("x-max-unavailable", _budget) or 0
     spec.rebalance = bool(deploy.take("x-rebalance", False))
     policy = deploy.parse("x-on-disconnect", _choice(TaskSpec.OnDisconnect, "policy"))

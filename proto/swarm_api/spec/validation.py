@@ -30,6 +30,7 @@ from swarm_api.images.image_names import is_registry
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
+from swarm_api.spec._autoscale import autoscale_problems
 from swarm_api.spec._disconnect import disconnect_problems
 from swarm_api.spec._recreation import recreation_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
@@ -114,6 +115,7 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     if spec.replicated.replicas > MAX_REPLICAS:
         yield f"replicated.replicas is {spec.replicated.replicas}; at most {MAX_REPLICAS} are allowed."
     yield from job_problems(spec)
+    yield from autoscale_problems(spec)
     labels = {STACK_LABEL: "x", **spec.annotations.labels}  # a deploy adds that one later
     yield from container_problems(spec.task.container, labels, has_templates=not is_standalone)
     yield from resource_problems(spec.task.resources)

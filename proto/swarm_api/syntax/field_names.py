@@ -10,6 +10,10 @@ from functools import cache
 
 #: For each field, the flag of `service create`, and the key below the service in a compose file.
 NAMES = {
+    "autoscale.max_replicas": ("--autoscale-max", "deploy.x-autoscale.max"),
+    "autoscale.min_replicas": ("--autoscale-min", "deploy.x-autoscale.min"),
+    "autoscale.nano_cpus": ("--autoscale-cpu", "deploy.x-autoscale.cpu"),
+    "autoscale.requests": ("--autoscale-requests", "deploy.x-autoscale.requests"),
     "endpoint.ports": ("--publish", "ports"),
     "endpoint.session_affinity": ("--session-affinity", "deploy.x-session-affinity"),
     "replicated.replicas": ("--replicas", "deploy.replicas"),

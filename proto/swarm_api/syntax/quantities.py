@@ -95,6 +95,13 @@ def parse_whole(text: str, what: str) -> int:
     return int(text)
 
 
+def parse_rate(text: str) -> float:
+    """Return the requests a second in `50` or `0.5`."""
+    if not re.fullmatch(r"\d{1,9}(\.\d{1,9})?", text.strip()):
+        raise ValueError(f"{text!r} is not a number of requests a second: write something like 50.")
+    return float(text)
+
+
 def parse_mode(text: str | int) -> int:
     """A file's mode: `0440` in octal, or a number that is the mode already."""
     if isinstance(text, int):

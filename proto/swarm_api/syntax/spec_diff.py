@@ -36,8 +36,9 @@ def revisions(service: Service) -> list[SpecRevision]:
 
 
 def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
-    """The fields that differ, in the order of the API."""
-    for found in differences(old, new, whole=(Duration,)):
+    """The fields that differ, in the order of the API. The count of an autoscaled service is not of its versions."""
+    follows_load = all(spec.HasField("autoscale") and spec.replicated.replicas for spec in (old, new))
+    for found in differences(old, new, whole=(Duration,), without=("replicated",) if follows_load else ()):
         before, after = field_data(found.field, found.before), field_data(found.field, found.after)
         if found.path in _COMMANDS:
             yield FieldChange(found.path, shlex.join(before), shlex.join(after))

@@ -50,6 +50,9 @@ def events_of_service(view: View, old: Service | None, new: Service) -> Iterator
 def _new_spec(old: Service, new: Service) -> ClusterEvent:
     if [found.path for found in differences(old.spec, new.spec)] == [_REPLICAS]:
         before, after = old.spec.replicated.replicas, new.spec.replicated.replicas
+        if new.autoscaled.number > old.autoscaled.number:
+            reason = f"from {before} to {after}: {new.autoscaled.cause}"
+            return ClusterEvent(action="scale", reason=reason, by="autoscaling")
         return ClusterEvent(action="scale", reason=f"from {before} to {after}", by=new.spec_changed_by)
     return ClusterEvent(action="update", reason=changed_fields(old.spec, new.spec), by=new.spec_changed_by)
 

@@ -42,6 +42,7 @@ from swarm_manager.core.orchestrate.availability import awaits_readiness, runs, 
 from swarm_manager.core.orchestrate.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.healing import order_of_moving, replace
+from swarm_manager.core.orchestrate.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.missing_images import rolled_back_without_image
 from swarm_manager.core.orchestrate.proofs import is_overdue
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
@@ -356,7 +357,7 @@ class Update:
     def _roll_back(self, reason: str) -> None:
         """Restore the spec from before the update. The tasks follow once that is committed and has its version."""
         new = copy_of(self._reconciler.service)
-        new.spec.CopyFrom(spec_before_update(new) or new.spec)
+        new.spec.CopyFrom(with_kept_count(new.spec, spec_before_update(new) or new.spec))
         new.ClearField("canary")
         new.spec_changed_by = AUTOMATIC_ROLLBACK
         self._reconciler.service = new

@@ -21,6 +21,7 @@ from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.data.shown_names import has_shown_names, spell_out
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
+from swarm_manager.core.overview.autoscaling import next_look_ns
 from swarm_manager.core.overview.managers import Managers, cluster_row
 from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.outages import explained
@@ -212,7 +213,7 @@ def _service_part(moment: Moment, service: Service, before: Part, moved: set[str
     for problem in problems:
         problem.service_id = service.id
     own_row = moment.encoded(OverviewChange(services=[service_row(service, reached, problems)]))
-    due_ns = [*judge.due_ns, rollback_news_ends_ns(service)]
+    due_ns = [*judge.due_ns, rollback_news_ends_ns(service), next_look_ns(service, now_ns)]
     if reached.settling or (reached.without_data and reached.verdict == reached.VERDICT_WAITING):
         due_ns.append(now_ns + STABLE_NS)
     return Part(

@@ -11,7 +11,8 @@ Theory of operation
 
     - An object's version is the index of the entry that wrote it, and its times are the entry's.
     - The cluster clock is the latest time of all entries.
-    - A service's `spec_version`, `previous_spec` and `history` change when, and only when, its spec does.
+    - A service's `spec_version`, `previous_spec` and `history` change when, and only when, its spec does, unless
+      that is by autoscaling.
     - A task's `status.states` has each state once.
     - Expected versions hold.  Names are unique among the objects of a kind, published ports among services.  A task's
       states only move forward; its service and slot never change, nor does its spec unless it is standalone.
@@ -258,7 +259,7 @@ def _keep_revisions(new: Service, old: Service | None, index: int, entry: Change
         return
     if _is_version_1(entry):
         schema1.complete(new, old)
-    if new.spec == old.spec:
+    if new.spec == old.spec or new.autoscaled.number > old.autoscaled.number:
         new.spec_version.CopyFrom(old.spec_version)
         if old.HasField("previous_spec"):
             new.previous_spec.CopyFrom(old.previous_spec)

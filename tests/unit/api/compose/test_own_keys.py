@@ -21,6 +21,7 @@ ROUTE = "x-routes: [{host: a.test, path: /api, %s}]"
 KEYS = {
     "x-affinities": (PLACEMENT, "[service == db]"),
     "x-allow-overlap": (UPDATE, "true"),
+    "x-autoscale": ("deploy: {%s}", "{max: 3, cpu: 1}"),
     "x-backup": (MOUNT, "true"),
     "x-canary": (UPDATE, "1"),
     "x-disconnect-timeout": ("deploy: {x-on-disconnect: stop, %s}", "30s"),

@@ -72,6 +72,7 @@ OF_DEPLOYERS = _lines("""
     service rollback shop_migrate --timeout {wait}
     service runs shop_report
     service scale shop_web=1 --timeout {wait}
+    service create -d --name shop_api --autoscale-max 4 --autoscale-cpu 0.5 nginx:1.27 && service scale -d shop_api=3
     service stop -d shop_db && service start shop_db --timeout {wait}
     service stop shop_db --timeout {wait}
     service update --env-add A=1 shop_web --timeout {wait}

@@ -66,7 +66,8 @@ def _read_mode(fields: Fields, name: str, spec: ServiceSpec) -> None:
     numbers = modes.child(mode)
     getattr(spec, _MODES[mode]).SetInParent()
     if mode == "Replicated":
-        spec.replicated.replicas = _count(numbers, "Replicas", 1)
+        unnamed = spec.replicated.replicas if spec.HasField("autoscale") else 0
+        spec.replicated.replicas = _count(numbers, "Replicas", unnamed or 1)
         if spec.replicated.replicas:
             spec.replicated.stopped_replicas = 0
     elif mode == "ReplicatedJob":

@@ -38,7 +38,12 @@ export function ServicePage({ name, tab }: PageProps) {
       status={<Judged judgement={row.judgement} />}
       summary={
         <span class="row">
-          {[row.mode, !row.job && `${taskCount(row)}${row.progress?.finished ? "" : " running"}`, row.image]
+          {[
+            row.mode,
+            !row.job && `${taskCount(row)}${row.progress?.finished ? "" : " running"}`,
+            row.autoscale,
+            row.image,
+          ]
             .filter(Boolean)
             .join(" · ")}
           <Ports services={[row]} />

@@ -1,0 +1,1 @@
+"""Autoscaling: how many replicas the load asks for, and how many the service can get."""

@@ -1,0 +1,48 @@
+"""Why a service cannot be autoscaled at all. Data may appear long after its deploy, so each decision asks again."""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.networks import shared_service
+from swarm_api.spec.written_data import describe_data, is_local
+
+from swarm_manager.core.data.claims import services_of, slots_of
+from swarm_manager.core.data.copies import Copy, folder_copies_by_age, records_of
+from swarm_manager.core.data.folders import holds_slots
+from swarm_manager.core.data.inherited_mounts import kept_for, mount_over
+from swarm_manager.core.data.mounts import kept_folder, writes_folder
+from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.state.snapshot import View
+
+
+def why_fixed(view: View, service: Service) -> str:
+    """Return why only a user may change the service's count, as a clause about it; empty if nothing says so."""
+    if data := next(_local_data(view, service), ""):
+        return f"it keeps data in {data}, which stay on one node and would be left behind when replicas go"
+    has_sidecars = any(not view.services[key].pending_delete for key in sidecars_of(view, service))
+    if has_sidecars or shared_service(service.spec.task):
+        return "it shares its network with another service, whose tasks are in pairs with its own"
+    return ""
+
+
+def _local_data(view: View, service: Service) -> Iterator[str]:
+    container = service.spec.task.container
+    for mount in container.mounts:
+        if is_local(mount):
+            yield describe_data(mount.source)
+        elif mount.project_folder and folder_copies_by_age(view, mount.project_folder):
+            yield describe_data(mount.target)
+        elif kept_folder(mount) and writes_folder(mount):
+            copies = (copy for folder in records_of(view, mount) for copy in folder.data)
+            if any(_has_data_of(copy, name_of(service)) for copy in copies):
+                yield describe_data(mount.source)
+    for volume in kept_for(view, service):
+        if mount_over(container, volume.anonymous.target) is None:
+            yield f"an anonymous volume at {volume.anonymous.target}"
+
+
+def _has_data_of(copy: Copy, service: str) -> bool:
+    """A folder that the service only found, or that lies on a file server, leaves its replicas free."""
+    is_written = copy.is_written and service in services_of(copy)
+    return holds_slots(copy) and (is_written or bool(slots_of(copy, service)))
