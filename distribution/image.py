@@ -29,12 +29,15 @@ _PACKAGES = (
 _LEFT_OUT = re.compile(
     r"""\./(
         dev/ | var/(run|cache|lib/apt) | etc/(apt|hostname|resolv\.conf)
-        | usr/share/(man|info|locale|perl5|doc/[^/]+/(?!copyright))
-        | usr/lib/[^/]+/(gconv|perl|pydoc_data|libdb-|libsqlite3) | usr/bin/(dpkg|perl|debconf|ssh-|scp|sftp)
+        | usr/share/(man|info|locale|perl|gitweb|doc/[^/]+/(?!copyright))
+        | usr/lib/[^/]+/(gconv|perl|libperl|libgdbm|pydoc_data|libdb-|libsqlite3)
+        | usr/bin/(dpkg|perl|debconf|ssh-(?!keyscan)|scp|sftp|scalar|git-)
+        | usr/lib/git-core/(?!git$|git-remote-https?$).
         | lib/[^/]+/libmvec | bin/tar$ | sbin/(tc|devlink)$
     )""",
     re.VERBOSE,
 )
+_NOBODY = "nobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n"  # ssh runs as this user for git
 _ENTRYPOINT = "usr/lib/raftswarm/bin/entrypoint"
 
 
@@ -85,7 +88,7 @@ def _own_layer(installation: Installation, architecture: str, work: Path, author
     keep_bytecode = f"import sys; sys.pycache_prefix = '{STATE_DIR}/bytecode'\n"
     write(environment.site_packages(root, _PYTHON) / "bytecode.pth", keep_bytecode)
     # What the packages' scripts would have made.
-    write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\n")
+    write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\n" + _NOBODY)
     write(root / "etc/group", "root:x:0:\n")
     write(root / "etc/nsswitch.conf", "hosts: files dns\n")
     write(root / "etc/ssl/certs/ca-certificates.crt", authorities)

@@ -19,7 +19,7 @@ from testbed.process import run
 RELEASES = {"bookworm": "3.11", "trixie": "3.13"}  # with the version of its Python
 ENGINE_AND_DEPENDENCIES = (
     *("docker.io", "python3", "nftables", "iptables", "iproute2", "conntrack", "kmod", "haproxy"),
-    *("restic", "openssh-client", "ca-certificates"),
+    *("restic", "openssh-client", "ca-certificates", "git"),
 )
 _INSTALLED = ("systemd-sysv", "dbus", "openssh-server", "sudo", "iproute2", "procps", "curl")
 _OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-tools", "man-db")

@@ -78,6 +78,13 @@ TABLES = {
             stack_history._MAX_OLD_PARTS,
             archives.PART_BYTES,
         ],
+        "a commit of a followed repository": [defaults.MAX_CLONE_BYTES, defaults.MAX_CLONE_FILES],
+        "time for a followed repository": [
+            defaults.GIT_ANSWER_TIMEOUT_S,
+            defaults.GIT_CLONE_TIMEOUT_S,
+            defaults.GIT_DEPLOY_TIMEOUT_S,
+        ],
+        "each process that reads a followed repository": [defaults.GIT_CPU_S, defaults.GIT_MEMORY_BYTES],
         "published ports of a service": [defaults.MAX_PUBLISHED_PORTS, ports._MAX_RANGE],
         "replicas of a service": [defaults.MAX_REPLICAS],
         "volumes of a service": [volumes._MAX_ENTRIES],

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from swarm_api import defaults
-from swarm_api._outgoing.programs import trusted_cas, usable_proxy
 
 from swarm_manager.git_checkout.remote import (
     CheckoutError,
@@ -163,6 +162,8 @@ class Clone:
         self._environment["GIT_SSH_VARIANT"] = "ssh"
 
     async def _prepare_https(self) -> None:
+        from swarm_api._outgoing.programs import trusted_cas, usable_proxy  # not above: HTTP clients are large
+
         authorities = self._sandbox.write("login/authorities", await asyncio.to_thread(trusted_cas))
         self._environment["GIT_SSL_CAINFO"] = str(authorities)
         if proxy := await usable_proxy(self._remote.url):

@@ -14,7 +14,8 @@ _HTTPS = re.compile(rf"https://{_HOST}{_PORT}/{_PATH}", re.ASCII)
 _SSH = re.compile(rf"ssh://{_USER}?{_HOST}{_PORT}/{_PATH}", re.ASCII)
 _SHORT_SSH = re.compile(rf"{_USER}{_HOST}:(?P<port>){_PATH}", re.ASCII)
 _WITH_LOGIN = re.compile(r"https?://[^/]*@|\w+://[^/@]*:[^/]*@")
-_HOST_KEY = re.compile(r"(?:([^@\s]\S*)\s+)??((?:ssh|ecdsa)-[\w@.-]+)\s+(AAAA[A-Za-z0-9+/]+=*)(?:\s.*)?")
+_BASE64 = r"(?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
+_HOST_KEY = re.compile(rf"(?:([^@\s]\S*)\s+)??((?:ssh|ecdsa)-[\w@.-]+)\s+(AAAA{_BASE64})(?:\s.*)?")
 _MAX_URL_LENGTH = 1024
 _MAX_PORT = 65535
 _ANY_USER = "x-access-token"  # servers that take a token alone ignore the name
@@ -86,7 +87,7 @@ def parse_host_keys(text: str) -> HostKeys:
         if not line or line.startswith("#"):
             continue
         found = _HOST_KEY.fullmatch(line)
-        if found is None or len(found[3]) % 4:
+        if found is None:
             raise CheckoutError("A host key is not valid; give a line that 'ssh-keyscan HOST' prints.")
         hosts, kind, key = found.groups()
         digest = base64.b64encode(hashlib.sha256(base64.b64decode(key)).digest()).decode().rstrip("=")

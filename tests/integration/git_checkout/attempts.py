@@ -1,8 +1,8 @@
 """Attempts against a manager that only records what it is sent."""
 
+# ruff: noqa: N802 - the names of RPCs
+
 import contextlib
-import io
-import tarfile
 from pathlib import Path
 
 import grpc
@@ -23,13 +23,13 @@ def over_https(server, **changes):
     return Remote(**{"url": server.https_url, "login": server.token.encode()} | changes)
 
 
-def processes_of(group):
-    """Return the folders in /proc of the living processes that have this group."""
+def processes_of(*groups):
+    """Return the folders in /proc of the living processes that have one of these groups."""
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             status = status_of(folder)
-            if status["Gid"][0] == str(group) and status["State"][0] != "Z":
+            if int(status["Gid"][0]) in groups and status["State"][0] != "Z":
                 found.append(folder)
     return found
 
@@ -47,7 +47,6 @@ class Attempt(control_pb2_grpc.ControlServicer, builds_pb2_grpc.BuildsServicer):
         self.log = ""
         self.requests = []
         self.builds = []
-        self.contexts = []
         self.folder = None
 
     async def run(self, remote, path="", variables=None):
@@ -70,15 +69,11 @@ class Attempt(control_pb2_grpc.ControlServicer, builds_pb2_grpc.BuildsServicer):
         return control_pb2.DeployStackResponse(changes=[change])
 
     async def BuildImage(self, requests, context):
-        archive = b""
         async for request in requests:
             if request.HasField("start"):
                 self.builds.append(request.start)
             elif not request.context:
                 break
-            archive += request.context
-        with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-            self.contexts.append({entry.name: entry for entry in files})
         yield builds_pb2.BuildImageResponse(node="node1")
         yield builds_pb2.BuildImageResponse(output="Step 1 of 1\n")
         yield builds_pb2.BuildImageResponse(digest="sha256:" + "a" * 64)

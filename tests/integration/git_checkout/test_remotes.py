@@ -1,11 +1,10 @@
 """Real git reads a real server over ssh and HTTPS, and refuses one that it cannot recognize."""
 
-import subprocess
-
 import pytest
 from swarm_manager.git_checkout import CheckoutError, Head, head_of, host_keys_of
 
 from testbed.git_server import GitServer
+from testbed.process import run
 from tests.integration.git_checkout.attempts import WEB, over_https, over_ssh
 
 pytestmark = pytest.mark.integration
@@ -20,7 +19,7 @@ async def outage_of(remote):
 
 @pytest.fixture
 def other_key(tmp_path):
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "key"], check=True)
+    run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "key"])
     return tmp_path / "key"
 
 
@@ -54,7 +53,7 @@ async def test_a_stopped_server_is_an_outage_that_ends(tmp_path, monkeypatch):
 
 async def test_scanned_host_keys_have_the_fingerprints_that_ssh_shows(server):
     keys = await host_keys_of(server.ssh_url)
-    shown = subprocess.run(["ssh-keygen", "-lf", "-"], input=keys.text, capture_output=True, text=True, check=True)
+    shown = run(["ssh-keygen", "-lf", "-"], stdin=keys.text)
     assert keys.text == f"{server.host_key}\n"
     assert keys.fingerprints == (f"ssh-ed25519 {shown.stdout.split()[1]}",)
 
