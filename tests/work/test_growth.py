@@ -6,6 +6,7 @@ from tests.work.changes import CHANGES, calls_with
 
 #: The calls that a change may cause for each further service in the cluster. It allows for chance.
 USUAL_GROWTH = 3
+_ONE_SITE = 10
 #: A tenth of the services have a route, a volume, a network and an image of their own.
 GROWTH = {
     "rest": 330,  # in a minute: the probes of routes, and one look at the schedules, warnings and certificates
@@ -20,6 +21,7 @@ GROWTH = {
 )
 @pytest.mark.timeout(300)
 def test_a_change_costs_by_its_own_size(small, large, tmp_path):
+    calls_with(_ONE_SITE, tmp_path / "first")  # fills the caches that a process fills once, unless other tests have
     few, many = (_beyond_rest(calls_with(size, tmp_path / str(size))) for size in (small, large))
 
     excesses = []
