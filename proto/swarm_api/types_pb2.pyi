@@ -202,6 +202,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """a repository of backups is damaged, or has vanished"""
     ERROR_REASON_BACKUP_TARGET: _ErrorReason.ValueType  # 1140
     """a target of backups cannot be reached, refuses access, or is full"""
+    ERROR_REASON_NO_ROOM_TO_BUILD: _ErrorReason.ValueType  # 1649
+    """the node runs too many builds, or its disk is full"""
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """What has gone wrong, where the status code is too coarse to act on."""
@@ -216,6 +218,8 @@ ERROR_REASON_BACKUP_DAMAGED: ErrorReason.ValueType  # 3
 """a repository of backups is damaged, or has vanished"""
 ERROR_REASON_BACKUP_TARGET: ErrorReason.ValueType  # 1140
 """a target of backups cannot be reached, refuses access, or is full"""
+ERROR_REASON_NO_ROOM_TO_BUILD: ErrorReason.ValueType  # 1649
+"""the node runs too many builds, or its disk is full"""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 @_typing.final

@@ -158,4 +158,4 @@ class NodesWithVolumes(dict[str, Node]):
                     self.on_answer.get(method, len)(answer)
                     yield answer
         except CallError as error:
-            raise StatusError(error.code, str(error)) from error
+            raise StatusError(error.code, str(error), reason=error.reason) from error

@@ -29,6 +29,7 @@ from swarm_manager.git_checkout.remote import CheckoutError
 
 _CALL_BUDGET_S = 60.0
 _OUTAGES = (NoManagerError, StreamBrokenError, FullError, ConflictError)
+_REMEDIES_OF_OUTAGES = ("ListNodes", "BuildImage")  # no node is ready to build, or it has no room now
 _LATE_IMPORTS = ("difflib", "idna", "idna.uts46data", "encodings.idna", "encodings.punycode", "encodings.utf_8_sig")
 
 
@@ -122,7 +123,7 @@ def _is_outage(error: Exception) -> bool:
     if isinstance(error, _OUTAGES) or isinstance(error.__cause__, _OUTAGES):
         return True
     detail = error.detail if isinstance(error, ClientError) else None
-    return detail is not None and detail.remedy.rpc == "ListNodes"  # no node is ready to build
+    return detail is not None and detail.remedy.rpc in _REMEDIES_OF_OUTAGES
 
 
 if __name__ == "__main__":

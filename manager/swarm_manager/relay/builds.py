@@ -30,6 +30,7 @@ from swarm_api.builds_pb2 import (
     NoteImageRequest,
     NoteImageResponse,
 )
+from swarm_api.client.error_detail import ERROR_DETAIL
 from swarm_api.defaults import BUILD_TIMEOUT_S
 from swarm_api.images.image_names import digest_in, is_digest, listed_name, pinned_name
 from swarm_api.images.notes import note_spec, noted_digest
@@ -39,7 +40,14 @@ from swarm_api.naming import BUILDER_LABEL, node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.states import has_engine
-from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform, Remedy
+from swarm_api.types_pb2 import (
+    ERROR_REASON_NO_ROOM_TO_BUILD,
+    NODE_AVAILABILITY_ACTIVE,
+    NODE_ROLE_MANAGER,
+    ErrorDetail,
+    Platform,
+    Remedy,
+)
 
 from swarm_manager.control.image_notes import leave_note, note_of
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, namespace_to_allow, require
@@ -101,8 +109,14 @@ class BuildRpcs:
             yield BuildImageResponse(node=node_name(node), inputs=inputs).SerializeToString()
             for note in _withheld_logins(view, first.start):
                 yield BuildImageResponse(output=note).SerializeToString()
-            async for answer in answers:
-                yield answer
+            try:
+                async for answer in answers:
+                    yield answer
+            except StatusError as error:
+                if error.reason != ERROR_REASON_NO_ROOM_TO_BUILD:
+                    raise
+                detail = ErrorDetail(cause=str(error), remedy=Remedy(action="Build again later.", rpc="BuildImage"))
+                raise StatusError(error.code, str(error), [(ERROR_DETAIL, detail.SerializeToString())]) from error
 
     async def CallBuildKit(self, requests: AsyncIterator[CallBuildKitRequest]) -> AsyncIterator[CallBuildKitResponse]:
         """Pass a call to a node's BuildKit, for as long as the caller may."""

@@ -12,8 +12,10 @@ import grpc
 import pytest
 import swarm_api
 from swarm_api import defaults
+from swarm_api.client.error_detail import ERROR_DETAIL
 from swarm_api.compose.convert import convert
 from swarm_api.project import load
+from swarm_api.types_pb2 import ErrorDetail, Remedy
 from swarm_manager.git_checkout import CheckoutError, Deployed, head_of
 
 from testbed.process import wait_until
@@ -193,12 +195,18 @@ async def test_a_silent_server_is_an_outage(server, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("code", "is_outage"), [(grpc.StatusCode.UNAVAILABLE, True), (grpc.StatusCode.FAILED_PRECONDITION, False)]
+    ("code", "remedy", "is_outage"),
+    [
+        (grpc.StatusCode.UNAVAILABLE, "", True),
+        (grpc.StatusCode.FAILED_PRECONDITION, "BuildImage", True),
+        (grpc.StatusCode.FAILED_PRECONDITION, "", False),
+    ],
 )
-async def test_a_lost_build_is_an_outage_and_a_failed_one_is_not(server, code, is_outage):
+async def test_a_lost_or_busy_builder_is_an_outage_and_a_failed_build_is_not(server, code, remedy, is_outage):
     class Failing(Attempt):
         async def BuildImage(self, requests, context):  # noqa: N802 - the name of an RPC
-            await context.abort(code, "The build has ended.")
+            detail = ErrorDetail(remedy=Remedy(rpc=remedy)).SerializeToString()
+            await context.abort(code, "The build has ended.", ((ERROR_DETAIL, detail),))
 
     server.commit({"compose.yaml": "services: {web: {build: .}}", "Dockerfile": "FROM scratch"})
     attempt = Failing()

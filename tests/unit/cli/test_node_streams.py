@@ -13,6 +13,10 @@ from pathlib import Path
 import grpc
 import pytest
 from swarm_api.builds_pb2 import BuildImageRequest, BuildStart
+from swarm_api.client.access import Access, Endpoint
+from swarm_api.client.builds import build_image
+from swarm_api.client.client import Client
+from swarm_api.client.errors import PreconditionError
 from swarm_api.images.image_archive import PIECE_BYTES, loadable
 from swarm_api.images.image_names import digest_of, id_bytes, pinned_name
 from swarm_api.transfers_pb2 import TransferSource
@@ -334,6 +338,18 @@ def test_a_node_that_never_counts_does_not_hold_up_the_sizes(
     monkeypatch.setattr(volume_rpcs, "MEASURE_TIMEOUT_S", 0.05, raising=False)
     sizes = json.loads(swarm("volume", "ls", "--size", "--format", "json").out)
     assert ["in time" in one["error"] for one in sizes] == [True, True]
+
+
+def test_a_client_learns_that_a_busy_node_may_build_later(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(build_rpcs, "MAX_BUILDS", 0)
+    start = BuildStart(service="shop_web", image="web", node="n2")
+    with (
+        Client(Access((Endpoint(leader.address),))) as client,
+        pytest.raises(PreconditionError, match="builds already") as raised,
+    ):
+        list(build_image(client.connection, start, (), lambda _: b""))
+    assert raised.value.remedy is not None
+    assert raised.value.remedy.rpc == "BuildImage"
 
 
 def test_a_node_runs_few_builds_and_no_namespace_takes_them_all(leader: Leader) -> None:

@@ -26,6 +26,7 @@ from swarm_api.defaults import (
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 from swarm_api.node_paths import NodePaths
+from swarm_api.types_pb2 import ERROR_REASON_NO_ROOM_TO_BUILD
 
 from swarm_worker.engine.build_files import received_files
 from swarm_worker.engine.build_session import build_session
@@ -130,9 +131,9 @@ class BuildRpcs(StorageRpcs):
         """Count a build meanwhile. One too many is refused: while it waited, its context would take memory."""
         namespace, remedy = namespace_of(service), "try again later, or use 'swarm-cli build --node NODE'"
         if self._builds.count(namespace) >= MAX_BUILDS_OF_NAMESPACE:
-            raise RefusedError(f"The node runs {MAX_BUILDS_OF_NAMESPACE} builds of {namespace} already; {remedy}.")
+            raise _no_room(f"The node runs {MAX_BUILDS_OF_NAMESPACE} builds of {namespace} already; {remedy}.")
         if len(self._builds) >= MAX_BUILDS:
-            raise RefusedError(f"The node runs {MAX_BUILDS} builds already; {remedy}.")
+            raise _no_room(f"The node runs {MAX_BUILDS} builds already; {remedy}.")
         self._builds.append(namespace)
         try:
             with noting_build(self._paths.state_dir):
@@ -156,7 +157,7 @@ class BuildRpcs(StorageRpcs):
                 yield answer
             yield BuildImageResponse(digest=await self._name(await work, start))
         except RefusedError as error:
-            raise RefusedError(f"The image {start.image} could not be built: {error}") from error
+            raise RefusedError(f"The image {start.image} could not be built: {error}", reason=error.reason) from error
         finally:
             work.cancel()
             self._has_partial_context |= not build.has_context
@@ -208,6 +209,10 @@ def _is_full(storage: Storage) -> bool:
     return disk is not None and disk.free_bytes < BUILD_DISK_RESERVE_BYTES
 
 
+def _no_room(text: str) -> RefusedError:
+    return RefusedError(text, reason=ERROR_REASON_NO_ROOM_TO_BUILD)
+
+
 async def _guard(storage: Storage, timeout_s: float) -> None:
     """Raise RefusedError when the time or the disk is used up."""
     clock = asyncio.get_running_loop().time
@@ -215,7 +220,7 @@ async def _guard(storage: Storage, timeout_s: float) -> None:
     while clock() < deadline:
         if _is_full(storage):
             free = f"less than {BUILD_DISK_RESERVE_BYTES >> 20} MiB free"
-            raise RefusedError(f"the node's disk has {free}; make room, or use 'swarm-cli build --node NODE'")
+            raise _no_room(f"the node's disk has {free}; make room, or use 'swarm-cli build --node NODE'")
         await asyncio.sleep(_POLL_INTERVAL_S)
     raise RefusedError(f"it took more than {timeout_s:g} s; 'swarm-cli build --timeout' gives it longer")
 
