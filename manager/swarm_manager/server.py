@@ -48,6 +48,7 @@ from swarm_manager.control.preparation import Step
 from swarm_manager.control.reboots import RebootRpcs
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
+from swarm_manager.control.stack_follows import StackFollowRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
@@ -67,6 +68,7 @@ from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.autoscaler import Autoscaler
 from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.leader.bootstrap import Bootstrap
+from swarm_manager.leader.branch_follower import BranchFollower
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.certificate_keeper import CertificateKeeper
 from swarm_manager.leader.certificate_orderer import CertificateOrderer
@@ -116,6 +118,7 @@ from swarm_manager.rpc.auth import MANAGER, Authenticate, Authenticator, Caller,
 from swarm_manager.rpc.authorization import guarded, still_permitted
 from swarm_manager.rpc.caller_proof import CallerProofs
 from swarm_manager.rpc.door import Door
+from swarm_manager.rpc.follow_callers import serve_attempt
 from swarm_manager.rpc.forward import Forwarder
 from swarm_manager.rpc.freshness import Freshness
 from swarm_manager.rpc.gate import Gate
@@ -181,6 +184,7 @@ class Manager:
         self._kept_logs = KeptLogFinder(self._store, self._tunnels)
         self._route_prober = RouteProber(self._store, self._tunnels)
         self._image_keeper = ImageKeeper(self._store, self._tunnels)
+        self._follower = BranchFollower(self._store, partial(serve_attempt, self._store, self._make_server))
         self._requests, self._syncs, self._plans = RequestStats(), Latencies(), Latencies()
         rules = read_rules()
         self._refusals = Refusals(self._store, changes_of(rules))
@@ -319,6 +323,7 @@ class Manager:
                 [*steps, MovePartner(self._store, self._tunnels)],
                 self._sessions,
             ),
+            "StackFollows": StackFollowRpcs(self._store, self._follower.running_attempt),
             "Ca": CaRpcs(self._store),
             "Certificates": CertificateRpcs(self._store),
             "Oidc": OidcRpcs(self._store),
@@ -405,6 +410,7 @@ class Manager:
                 "volumes": VolumeMover(store, self._tunnels).run,
                 "revisions": partial(judge_revisions, store),
                 "autoscaling": Autoscaler(store, self._tunnels).run,
+                "follows": self._follower.run,
                 "data": DataFinder(store, self._tunnels).run,
                 "backups": BackupRunner(store, self._tunnels).run,
                 "restores": RestoreRunner(store, self._tunnels).run,

@@ -20,6 +20,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import backup_pb2 as _backup_pb2
 from swarm_api import objects_pb2 as _objects_pb2
 from swarm_api import specs_pb2 as _specs_pb2
+from swarm_api import stack_follows_pb2 as _stack_follows_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -3672,18 +3673,24 @@ class StackSummary(_message.Message):
 
     STACK_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    FOLLOW_FIELD_NUMBER: _builtins.int
     services: _builtins.int
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
+    @_builtins.property
+    def follow(self) -> _stack_follows_pb2.FollowStatus:
+        """unset: it follows no repository"""
+
     def __init__(
         self,
         *,
         stack: _objects_pb2.Stack | None = ...,
         services: _builtins.int = ...,
+        follow: _stack_follows_pb2.FollowStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "services", b"services", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,6 +22,7 @@ NEW_FEATURES: dict[str, str] = {
     "ServiceSpec.autoscale": "Autoscaling",
     "RestoreBackupsRequest.alone": "Restoring a volume alone",
     "RollbackStackRequest.step_back": "The rollback of a project",
+    "ObjectKind.OBJECT_KIND_STACK_FOLLOW": "Following a repository",
     "FollowStackRequest": "Following a repository",
     "SyncStackRequest": "Following a repository",
     "UnfollowStackRequest": "Following a repository",

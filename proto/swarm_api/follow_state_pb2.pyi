@@ -201,6 +201,7 @@ class FollowAttempt(_message.Message):
     LOG_FIELD_NUMBER: _builtins.int
     LOG_OFFSET_FIELD_NUMBER: _builtins.int
     INTERRUPTIONS_FIELD_NUMBER: _builtins.int
+    EARLIER_FAILURE_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     branch: _builtins.str
@@ -220,6 +221,8 @@ class FollowAttempt(_message.Message):
     """how many characters of the output came before `log`"""
     interruptions: _builtins.int
     """how many attempts in a row were interrupted before it"""
+    earlier_failure: _builtins.str
+    """why the last commit before it failed, if none has worked since"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -239,10 +242,11 @@ class FollowAttempt(_message.Message):
         log: _builtins.str = ...,
         log_offset: _builtins.int = ...,
         interruptions: _builtins.int = ...,
+        earlier_failure: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "commit", b"commit", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -257,10 +261,13 @@ class FollowFault(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     IS_OUTAGE_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    IS_REQUEST_OPEN_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """a sentence"""
     is_outage: _builtins.bool
     """it may pass by itself, unlike a deleted branch or a refused login"""
+    is_request_open: _builtins.bool
+    """a person has asked for an attempt, which begins when the head can be read"""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp:
         """the first failure in a row"""
@@ -271,10 +278,11 @@ class FollowFault(_message.Message):
         error: _builtins.str = ...,
         is_outage: _builtins.bool = ...,
         since: _timestamp_pb2.Timestamp | None = ...,
+        is_request_open: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "is_outage", b"is_outage", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "is_outage", b"is_outage", "is_request_open", b"is_request_open", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

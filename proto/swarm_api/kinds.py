@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from swarm_api.alert_state_pb2 import Alerting
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.objects_pb2 import (
     Cluster,
     Config,
@@ -49,6 +50,7 @@ Stored = (
     | BackupTarget
     | BackupSeries
     | Alerting
+    | StackFollow
 )
 O_co = TypeVar("O_co", bound=Stored, covariant=True)
 O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
@@ -120,6 +122,14 @@ BACKUP_TARGET = Kind(
 )
 ALERTING = Kind(ObjectKind.OBJECT_KIND_ALERTING, "alerting", "alertings", Alerting, confidential=("channels",))
 BACKUP_SERIES = Kind(ObjectKind.OBJECT_KIND_BACKUP_SERIES, "backup_series", "backup_series", BackupSeries)
+STACK_FOLLOW = Kind(
+    ObjectKind.OBJECT_KIND_STACK_FOLLOW,
+    "stack_follow",
+    "stack_follows",
+    StackFollow,
+    unique_names=True,
+    confidential=("spec.variables", "attempt.log"),
+)
 
 #: By number, in the order in which snapshots hold them.
 KINDS: dict[int, Kind[Any]] = {
@@ -139,6 +149,7 @@ KINDS: dict[int, Kind[Any]] = {
         BACKUP_TARGET,
         BACKUP_SERIES,
         ALERTING,
+        STACK_FOLLOW,
         SERVICE,
         TASK,
     )
@@ -146,6 +157,12 @@ KINDS: dict[int, Kind[Any]] = {
 
 KIND_OF_NOUN: dict[str, Kind[Any]] = {kind.noun: kind for kind in KINDS.values()}
 
+_PERMISSION_NOUNS = {
+    BACKUP_SERIES.noun: VOLUME.noun,
+    BACKUP_TARGET.noun: "backup",
+    ALERTING.noun: "policy",
+    STACK_FOLLOW.noun: STACK.noun,
+}
 _KIND_OF_MESSAGE: dict[type[Message], Kind[Any]] = {kind.message: kind for kind in KINDS.values()}
 
 
@@ -155,10 +172,8 @@ def kind_of(obj: O) -> Kind[O]:
 
 
 def permission_noun(kind: Kind[Any]) -> str:
-    """Return the kind as permissions know it. Backups go with their volumes."""
-    return {BACKUP_SERIES.noun: VOLUME.noun, BACKUP_TARGET.noun: "backup", ALERTING.noun: "policy"}.get(
-        kind.noun, kind.noun
-    )
+    """Return the kind as permissions know it. Backups go with their volumes, and follows with their stacks."""
+    return _PERMISSION_NOUNS.get(kind.noun, kind.noun)
 
 
 def name_of(obj: Stored) -> str:

@@ -14,6 +14,7 @@ from swarm_api import alert_state_pb2 as _alert_state_pb2
 from swarm_api import backup_state_pb2 as _backup_state_pb2
 from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import floating_pb2 as _floating_pb2
+from swarm_api import follow_state_pb2 as _follow_state_pb2
 from swarm_api import log_drain_pb2 as _log_drain_pb2
 from swarm_api import route_certificates_pb2 as _route_certificates_pb2
 from swarm_api import routing_pb2 as _routing_pb2
@@ -70,6 +71,7 @@ class _ObjectKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ObjectKind
     OBJECT_KIND_BACKUP_TARGET: _ObjectKind.ValueType  # 520
     OBJECT_KIND_BACKUP_SERIES: _ObjectKind.ValueType  # 521
     OBJECT_KIND_ALERTING: _ObjectKind.ValueType  # 550
+    OBJECT_KIND_STACK_FOLLOW: _ObjectKind.ValueType  # 1200
 
 class ObjectKind(_ObjectKind, metaclass=_ObjectKindEnumTypeWrapper): ...
 
@@ -90,6 +92,7 @@ OBJECT_KIND_CERTIFICATE: ObjectKind.ValueType  # 340
 OBJECT_KIND_BACKUP_TARGET: ObjectKind.ValueType  # 520
 OBJECT_KIND_BACKUP_SERIES: ObjectKind.ValueType  # 521
 OBJECT_KIND_ALERTING: ObjectKind.ValueType  # 550
+OBJECT_KIND_STACK_FOLLOW: ObjectKind.ValueType  # 1200
 Global___ObjectKind: _TypeAlias = ObjectKind  # noqa: Y015
 
 @_typing.final
@@ -4026,6 +4029,7 @@ class Object(_message.Message):
     ALERTING_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     BACKUP_SERIES_FIELD_NUMBER: _builtins.int
+    STACK_FOLLOW_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___Node: ...
     @_builtins.property
@@ -4066,6 +4070,10 @@ class Object(_message.Message):
     def backup_series(self) -> _backup_state_pb2.BackupSeries:
         """likewise"""
 
+    @_builtins.property
+    def stack_follow(self) -> _follow_state_pb2.StackFollow:
+        """likewise"""
+
     def __init__(
         self,
         *,
@@ -4085,12 +4093,13 @@ class Object(_message.Message):
         alerting: _alert_state_pb2.Alerting | None = ...,
         backup_target: _backup_target_state_pb2.BackupTarget | None = ...,
         backup_series: _backup_state_pb2.BackupSeries | None = ...,
+        stack_follow: _follow_state_pb2.StackFollow | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "alerting", "backup_target", "backup_series"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "alerting", "backup_target", "backup_series", "stack_follow"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -113,6 +113,7 @@ class ServedCluster:
         self.when_watched: list[Callable[[], object]] = []  #: called once each, when a watch, wait or events begin
         self.use_records: list[bytes] = []  #: for the audit log, of calls that change no state
         self.removers: dict[str, Future[None]] = {}  #: the leader's work on each removal of a volume
+        self.follower: Any = None  #: the leader's `BranchFollower`, if the test runs one
         self.term = 3
         self.leader = MANAGER  #: as the manager says, empty for none; it serves all requests even so
         self.seconds_a_write = 30.0  #: how far the leader's clock advances with each write
@@ -130,9 +131,14 @@ class ServedCluster:
         sessions = Sessions(time.monotonic)
         sessions.begin(self.term)
         self.nodes = LoggingNodes()
-        served = handlers_of(self, sessions, Reports(self), self.nodes, self._record, self._ask_for_caller)
+        served = handlers_of(
+            self, sessions, Reports(self), self.nodes, self._record, self._ask_for_caller, self._running
+        )
         self.door = door_to({path: self._observed(handler) for path, handler in served.items()})
         self.add_node(MANAGER, role=NodeRole.NODE_ROLE_MANAGER)
+
+    def _running(self, follow_id: str) -> Any:
+        return self.follower and self.follower.running_attempt(follow_id)
 
     async def _record(self, records: list[bytes]) -> None:
         self.use_records += records

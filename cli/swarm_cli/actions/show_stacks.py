@@ -8,6 +8,7 @@ from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import object_filter
+from swarm_cli.render.follows import follow_cell
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
@@ -20,11 +21,14 @@ def show_stacks(filters: dict[str, list[str]], without: Container[str] = ()) -> 
     stacks = [one for one in listed if one.stack.annotations.name not in without]
 
     def table() -> Table:
-        rows = Table([Column("NAME"), Column("SERVICES", right=True), Column("UPDATED")])
+        columns = [Column("NAME"), Column("SERVICES", right=True), Column("UPDATED")]
+        is_followed = any(one.HasField("follow") for one in stacks)
+        rows = Table([*columns, Column("FOLLOWS", may_wrap=True)] if is_followed else columns)
         for one in sorted(stacks, key=lambda summary: summary.stack.annotations.name):
             meta = one.stack.meta
             changed = meta.updated_at if meta.updated_at.seconds else meta.created_at
-            rows.add(one.stack.annotations.name, str(one.services), ago(changed), of=one)
+            follows = [follow_cell(one.follow) if one.HasField("follow") else ""] if is_followed else []
+            rows.add(one.stack.annotations.name, str(one.services), ago(changed), *follows, of=one)
         return rows
 
     session.show(ListStacksResponse(stacks=stacks), table)

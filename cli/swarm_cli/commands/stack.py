@@ -19,6 +19,7 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_stacks import show_stacks, stack_services, unknown_stack
 from swarm_cli.actions.show_tasks import show_tasks, task_options, warn_of_blocked
 from swarm_cli.actions.wait import Wait
+from swarm_cli.commands.stack_follow import follow, sync, unfollow
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import (
     each,
@@ -46,6 +47,11 @@ _COMPOSE_FILE = ("--compose-file", "-c", "files")
 @click.group()
 def stack() -> None:
     """Manage stacks."""
+
+
+stack.add_command(follow)
+stack.add_command(sync)
+stack.add_command(unfollow)
 
 
 @stack.command("deploy")

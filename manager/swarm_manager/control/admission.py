@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from swarm_manager.control import (
     address_checks,
     autoscale_checks,
+    follow_checks,
     guard_checks,
     label_reach,
     mounts,
@@ -35,3 +36,4 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     replica_checks.review(view, changes.change_set, reply)
     protection_checks.review(view, changes.change_set, reply)
     node_budget_checks.review(view, changes)
+    follow_checks.review(view, changes, reply)

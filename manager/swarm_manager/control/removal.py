@@ -10,11 +10,24 @@ from swarm_api.control_pb2 import (
     RemoveStackResponse,
     StackChange,
 )
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, VOLUME, Kind, Stored, kind_of, name_of
+from swarm_api.kinds import (
+    CONFIG,
+    NETWORK,
+    SECRET,
+    SERVICE,
+    STACK,
+    STACK_FOLLOW,
+    VOLUME,
+    Kind,
+    Stored,
+    kind_of,
+    name_of,
+)
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
+from swarm_manager.control.follow_checks import take_down
 from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
 from swarm_manager.control.pruning import refuse_needed_volume
@@ -71,7 +84,9 @@ class RemovalRpcs(ServicerBase):
 
 
 def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackRequest) -> RemoveStackResponse:
-    stack = view.named(STACK, request.id) if request.as_project else find(view, STACK, request.id)
+    follow = view.named(STACK_FOLLOW, request.id)
+    is_by_name = request.as_project or (follow is not None and sees(view)(follow))  # it may have deployed nothing yet
+    stack = view.named(STACK, request.id) if is_by_name else find(view, STACK, request.id)
     name = request.id if stack is None else name_of(stack)
     require(view, ["remove"], STACK.noun, name)
     # Other services matter only because they keep the volumes that they mount.
@@ -82,6 +97,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     except ValueError as error:
         raise NotFoundError(str(error)) from None
     response = RemoveStackResponse(warnings=removal.warnings(), was_missing=stack is None)
+    response.warnings.extend(take_down(view, changes, name, is_whole=not request.services))
     removed = set() if stack is None else removal.removed
     if stack is not None:
         response.changes.extend(_remove_members(view, changes, request, name, removal))

@@ -49,6 +49,11 @@ class ServiceChangeRpcs(ServicerBase):
                 raise BadRequestError(error.cause, error.remedy) from None
             for step in steps:
                 _record(snapshot, changes, step, request)
+            if request.action == request.ACTION_STOP:
+                stacks = (
+                    service.spec.annotations.labels.get(STACK_LABEL, "") for service in _candidates(snapshot, request)
+                )
+                changes.stopped_stacks.update(stacks)
             response.warnings.extend(warnings)
             return response
 

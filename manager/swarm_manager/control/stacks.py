@@ -21,7 +21,20 @@ from swarm_api.control_pb2 import (
     StackSummary,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
+from swarm_api.kinds import (
+    CONFIG,
+    NETWORK,
+    SECRET,
+    SERVICE,
+    STACK,
+    STACK_FOLLOW,
+    Kind,
+    O,
+    Stored,
+    kind_of,
+    name_of,
+    redacted,
+)
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
@@ -33,7 +46,7 @@ from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control import permitted, stack_history
+from swarm_manager.control import follow_checks, permitted, stack_history
 from swarm_manager.control.archive_parts import store_parts
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import held_updates
@@ -63,6 +76,7 @@ from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, decide_and_check, write
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
@@ -93,11 +107,15 @@ class StackRpcs(PreparingServicer):
         chosen = select(view, view.stacks.values(), request.filter)
         counts = [len(visible_members(view, SERVICE, stack.annotations.name)) for stack in chosen]
         summaries = [StackSummary(stack=redacted(stack), services=n) for stack, n in zip(chosen, counts, strict=True)]
+        for summary in summaries:
+            if (follow := view.named(STACK_FOLLOW, name_of(summary.stack))) is not None:
+                summary.follow.CopyFrom(status_of(view, follow))
         return ListStacksResponse(stacks=summaries, version=view.index)
 
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
         check_spec(request)
+        follow_checks.admit_request(self._store.snapshot, request)
         loaded, warnings = await self._compose.load(request)
         prepared = await self._prepare(loaded)
         if prepared.are_images_pending:
@@ -111,6 +129,7 @@ class StackRpcs(PreparingServicer):
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
+            follow_checks.record_attempt(snapshot, changes)
             return response
 
         await store_parts(self._store, prepared.request, decide)

@@ -6,6 +6,7 @@ A rehearsal is held back wherever a cluster acts on the world outside it:
     the ACME CA, DNS hooks  `certificates/orders.py` has no agenda
     channels of alerts      `leader/alert_sender.py` has nothing due
     floating addresses      no node learns of them, so no hook runs
+    followed repositories   `follows/attempts.py` has none active
     the log drain           no node learns of it
     the original's nodes    are down from the start, so no traffic goes to them; `rpc/auth.py` refuses them
 """

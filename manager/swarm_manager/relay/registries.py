@@ -15,6 +15,7 @@ from swarm_api.spec.validation_container import image_problems
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Remedy
 
+from swarm_manager.control.follow_checks import require_own_service
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.pulled_images import noting_services, pulling_service
@@ -132,6 +133,7 @@ def trusted_node(view: View, own_id: str) -> Node:
 def require_image_for(view: View, service: str, *images: str) -> None:
     """Raise a ManagerError unless the names are valid, and the caller may choose the image of this service."""
     require(view, ["update", "create"], "service", service)
+    require_own_service(view, service)
     problems = (
         problem.replace("task.container.image", "The image") for one in images for problem in image_problems(one)
     )

@@ -29,6 +29,8 @@ from dataclasses import dataclass, field, replace
 from operator import is_not
 from typing import Protocol
 
+from swarm_api.follow_state_pb2 import StackFollow
+from swarm_api.kinds import name_of
 from swarm_api.releases import Release
 from swarm_api.security.identity import (
     GUEST,
@@ -52,6 +54,7 @@ from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
 from swarm_manager.core.access.docker_view import may_view
+from swarm_manager.core.follows.attempts import may_call
 from swarm_manager.core.rehearsal import (
     is_of_original,
 )
@@ -74,6 +77,8 @@ _ROLE_OF_CERTIFICATE = {
 _CACHE_LIMIT = 4096
 #: With a node's id, the proof of the containers at that node's read-only socket. Only a manager makes it.
 DOCKER_VIEW = b"read-only socket of "
+#: With a follow's id and an attempt's number, the proof of the process that deploys a commit. Likewise.
+_ATTEMPT = b"attempt of follow "
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +117,11 @@ class Caller:
     def is_docker_view(self) -> bool:
         """Whether it is a container at a read-only socket. It counts as a person, with fixed permissions."""
         return self.proof.startswith(DOCKER_VIEW)
+
+    @property
+    def attempt(self) -> tuple[str, int] | None:
+        """The follow's id and the attempt's number, if it deploys a commit. It has the rights of that follow's user."""
+        return _attempt_in(self.proof)
 
     @property
     def is_unknown_guest(self) -> bool:
@@ -267,6 +277,8 @@ class Authenticator:
         """The caller with this certificate, for whom the manager `via` calls."""
         if pem.startswith(DOCKER_VIEW):
             return _docker_view(pem, address, view, via)
+        if (attempt := _attempt_in(pem)) is not None:
+            return attempt_caller(view, *attempt, via=via)
         if (shown := web_sessions.WebProof.decode(pem)) is not None:
             return _browser(shown, address, view, via)
         known = self._identify(pem)
@@ -383,6 +395,34 @@ def _docker_view(proof: bytes, address: str, view: View, via: str) -> Caller:
     if node_id not in view.nodes or not may_view(view, node_id):
         raise DeniedError("no task on this node has the read-only socket")
     return Caller(USER, f"(socket of {node_id})", forwarded=bool(via), via=via, address=address, proof=proof)
+
+
+def attempt_caller(view: View, follow_id: str, number: int, via: str = "") -> Caller:
+    """Identify the process that deploys a commit. Without `judged_by`, each answer asks again."""
+    follow = follow_of(view, follow_id, number)
+    return Caller(
+        USER,
+        f"{follow.set_up_by} (follow)",
+        forwarded=bool(via),
+        via=via,
+        address=f"attempt {number} of the follow of {name_of(follow)}",
+        proof=_ATTEMPT + f"{follow_id} {number}".encode(),
+    )
+
+
+def follow_of(view: View, follow_id: str, number: int) -> StackFollow:
+    """Return the follow of an attempt. Raises DeniedError if a person or a later attempt has made that void."""
+    follow = view.stack_follows.get(follow_id)
+    if follow is None or not may_call(follow, number):
+        raise DeniedError("this attempt to deploy a commit was cancelled, or a later one has begun")
+    return follow
+
+
+def _attempt_in(proof: bytes) -> tuple[str, int] | None:
+    if not proof.startswith(_ATTEMPT):
+        return None
+    follow_id, _, number = proof.removeprefix(_ATTEMPT).decode(errors="replace").rpartition(" ")
+    return follow_id, int(number) if number.isdecimal() else 0
 
 
 def _concerning(view: View, caller_id: str, via: str) -> tuple[object, ...]:

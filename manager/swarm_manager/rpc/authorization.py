@@ -32,6 +32,8 @@ from swarm_manager.core.access.other_namespaces import is_limited, without_other
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
 from swarm_manager.core.data.shown_names import MaySee, has_shown_names, in_words, may_name_volumes, spell_out
+from swarm_manager.core.follows.attempts import may_call
+from swarm_manager.core.follows.rights import rights_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, ManagerError
@@ -54,6 +56,9 @@ def grants(view: View, who: Caller | None = None) -> Grants:
         return _NOTHING
     if who.is_docker_view:
         return VIEW_GRANTS
+    if who.attempt is not None:
+        follow = view.stack_follows.get(who.attempt[0])
+        return rights_of(view, follow) if follow is not None and may_call(follow, who.attempt[1]) else _NOTHING
     if not who.is_person or not view.users:  # an earlier version's cluster has no users before it makes a certificate
         return EVERYTHING
     user = view.named(USER, who.id)

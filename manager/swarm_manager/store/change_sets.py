@@ -119,6 +119,7 @@ class ChangeSetBuilder:
         self.ignores_budgets = False  # nodes change whatever the disruption budgets say
         self.is_rollback = False  # it passes whatever the quotas say
         self.deployed_stack = ""  # its name, if the services that the write removes are pruned by a deploy
+        self.stopped_stacks: set[str] = set()  # those in which a person stops services, even ones that do not run
         self.share_of_room = 0.0  # how much it takes of what its tightest limit leaves, from 0 to 1
 
     def create(self, obj: Any) -> None:

@@ -90,7 +90,16 @@ _OF_BACKUPS = {
     "test": Action("passed a test restore"),
     "test-fail": Action("failed a test restore", _ERROR),
 }
-ACTIONS: dict[str, Action] = _OF_ANY | _OF_TASK | _OF_NODE | _OF_SERVICE | _OF_CLUSTER | _OF_ALERTS | _OF_BACKUPS
+_OF_FOLLOWS = {
+    "deploy": Action("deployed a commit"),
+    "deploy-fail": Action("could not deploy a commit", _ERROR),
+    "fetch-fail": Action("cannot read its branch", _WARNING),
+    "follow-suspend": Action("was suspended", _WARNING),
+    "follow-resume": Action("was resumed"),
+}
+ACTIONS: dict[str, Action] = (
+    _OF_ANY | _OF_TASK | _OF_NODE | _OF_SERVICE | _OF_CLUSTER | _OF_ALERTS | _OF_BACKUPS | _OF_FOLLOWS
+)
 
 
 def describe(event: ClusterEvent) -> None:
@@ -115,6 +124,8 @@ def _subject(event: ClusterEvent) -> str:
     noun = KINDS[event.kind].noun if event.kind in KINDS else "object"
     if noun == "alerting":
         return "an alert"
+    if noun == "stack_follow":
+        return f"the follow of stack {event.name}"
     if noun == "backup_series":
         return event.name + (event.node and f" on {event.node}")
     if noun != "task":

@@ -28,6 +28,7 @@ from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.control.reboots import RebootRpcs
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
+from swarm_manager.control.stack_follows import RunningAttempt, StackFollowRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.core.invariants import index_drift, violations
@@ -40,6 +41,7 @@ from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import NodeCalls, Tunnels
 from swarm_manager.errors import NotLeaderError
+from swarm_manager.git_checkout import HostKeys, parse_host_keys
 from swarm_manager.http.docker.view import DockerViewRpcs
 from swarm_manager.membership.service import MembershipRpcs
 from swarm_manager.relay.builds import BuildRpcs
@@ -118,6 +120,11 @@ async def _any_target_works(*_: object) -> None:
     """Stand in for restic, which must not visit the addresses that tests make up."""
 
 
+async def _any_host_keys(_: str) -> HostKeys:
+    """Stand in for ssh, which must not visit the addresses that tests make up."""
+    return parse_host_keys("git.test ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43)
+
+
 def _no_docker(*_: object) -> NoReturn:
     raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "This manager does not serve Docker's API.")
 
@@ -129,6 +136,7 @@ def handlers_of(
     nodes: NodeCalls | None = None,
     record: Record = _no_records,
     ask: Callable[[str, Message], Awaitable[bytes]] = _no_answer,
+    running: RunningAttempt = lambda _: None,
 ) -> Handlers:
     """All servicers of a manager that leads; without `nodes`, none opens a tunnel."""
 
@@ -155,6 +163,7 @@ def handlers_of(
         "FloatingAddresses": FloatingAddressRpcs(store),
         "Reboots": RebootRpcs(store, _Members()),
         "StandaloneContainers": StandaloneRpcs(store),
+        "StackFollows": StackFollowRpcs(store, running, _any_host_keys),
         "Certificates": CertificateRpcs(store),
         "Oidc": OidcRpcs(store),
         "BackupTargets": BackupTargetRpcs(store, _any_target_works),

@@ -46,6 +46,7 @@ from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.reboots_pb2 import AdvanceRebootRequest, StartRebootRequest
 from swarm_api.routes_pb2 import ListRoutesRequest
 from swarm_api.security import identity
+from swarm_api.stack_follows_pb2 import FollowStackRequest, ScanHostKeysRequest, SyncStackRequest
 from swarm_api.standalone_pb2 import CreateContainerRequest
 
 CSR = identity.new_key_and_csr()[1]
@@ -170,6 +171,11 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "AdvanceReboot": [AdvanceRebootRequest(id="w1", run_id="run")],
         "CreateContainer": [CreateContainerRequest(spec={"task": {"container": {"image": "busybox:1"}}})],
         "AddFloatingAddress": [AddFloatingAddressRequest(spec={"address": "192.0.2.10", "interface": "eth0"})],
+        "FollowStack": [
+            FollowStackRequest(spec={"annotations": {"name": "shop"}, "url": "https://git.test/shop.git", "path": "a"})
+        ],
+        "SyncStack": [SyncStackRequest(name="shop")],
+        "ScanHostKeys": [ScanHostKeysRequest(url="git@git.test:shop.git")],
         "SilenceAlerts": [SilenceAlertsRequest(pattern="w*", duration_s=60)],
         "SetLogDrain": [SetLogDrainRequest(receiver={"url": "http://127.0.0.1:9/loki/api/v1/push"})],
         "SetAlertChannel": [SetAlertChannelRequest(channel={"name": "ops", "url": "http://127.0.0.1:9/hook"})],

@@ -200,8 +200,13 @@ def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: 
         yield from dict.fromkeys(need for need in _references(view, change_set, new.spec.task) if need not in known)
         had = secret_names(old.spec.routes if isinstance(old, Service) else ())
         for name in sorted(secret_names(new.spec.routes) - had):
-            yield Need("use", SECRET.noun, name)
-            yield from _of_web_certificate(view, view.named(SECRET, name))
+            yield from needs_to_use(view, name)
+
+
+def needs_to_use(view: View, secret: str) -> Iterator[Need]:
+    """Yield what it takes to use the secret of this name, whether it exists or not."""
+    yield Need("use", SECRET.noun, secret.partition(VERSION_SEPARATOR)[0])
+    yield from _of_web_certificate(view, view.named(SECRET, secret))
 
 
 def _of_web_certificate(view: View, obj: Stored | None) -> Iterator[Need]:

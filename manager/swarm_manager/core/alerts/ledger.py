@@ -23,6 +23,8 @@ _DELAYS_S = {
     "node_down": (3, 5),
     "rolled_back": (0, 5),
     "job_failed": (0, 5),
+    "follow_failed": (0, 5),
+    "follow_unreachable": (300, 30),
     "backup_failed": (0, 5),
     "backup_doubtful": (0, 5),
     "backup_check_failed": (0, 5),

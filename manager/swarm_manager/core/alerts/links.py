@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from urllib.parse import quote
 
 from swarm_api.alert_state_pb2 import Alert, Notice
-from swarm_api.kinds import NODE, SERVICE
+from swarm_api.kinds import NODE, SERVICE, STACK
 from swarm_api.spec.web import web_urls
 from swarm_api.text.event_text import log_command
 
@@ -53,6 +53,8 @@ class Links:
             return "/backups"
         if alert.subject_kind == SERVICE.noun and view.named(SERVICE, alert.subject) is not None:
             return f"/services/{quote(alert.subject, safe='')}"
+        if alert.subject_kind == STACK.noun and view.named(STACK, alert.subject) is not None:
+            return f"/stacks/{quote(alert.subject, safe='')}"
         if alert.subject_kind == NODE.noun and object_id in view.nodes:
             namesakes = [node_id for node_id in view.nodes if view.name_of_node(node_id) == alert.subject]
             return f"/nodes/{quote(alert.subject, safe='') if namesakes == [object_id] else object_id}"

@@ -22,6 +22,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.core.backups.restored_state import settled
 from swarm_manager.core.events.clusters import restored
+from swarm_manager.core.follows.attempts import after_restore
 from swarm_manager.core.orchestrate.volume_removal import give_up
 from swarm_manager.core.rehearsal import (
     OF_THE_ORIGINAL,
@@ -29,7 +30,7 @@ from swarm_manager.core.rehearsal import (
 from swarm_manager.core.state.node_names import REPLACEABLE_S
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.core.state.times import SECOND_NS, ns
+from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.core.state.transaction import Transaction
 
 NOT_RETURNED = "Not seen since the cluster was restored: run 'swarm-cli rejoin' on it."
@@ -68,7 +69,7 @@ def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
     txn.clock_ns = max(before.clock_ns, ns(reset.restoration.restored_at))
     wall_time_ns = txn.clock_ns + txn.wall_ahead_ns
     if reset.restoration.HasField("taken_at"):
-        for changed in list(settled(txn, wall_time_ns // SECOND_NS)):
+        for changed in [*settled(txn, wall_time_ns // SECOND_NS), *after_restore(txn, timestamp(txn.clock_ns))]:
             txn.put(kind_of(changed).number, _stamped(changed, reset))
     if before.cluster is not None:
         event = restored(before.cluster, reset.restoration, wall_time_ns, reset.index)

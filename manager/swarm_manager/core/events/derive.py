@@ -14,6 +14,7 @@ from typing import Any, cast
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.events_pb2 import ClusterEvent
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import BACKUP_SERIES, CERTIFICATE, KINDS, Kind, Stored, is_leaving
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import (
@@ -21,6 +22,7 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_CLUSTER,
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
+    OBJECT_KIND_STACK_FOLLOW,
     OBJECT_KIND_TASK,
     OBJECT_KIND_VOLUME,
     Config,
@@ -37,6 +39,7 @@ from swarm_manager.core.events.alerts import events_of_alerting
 from swarm_manager.core.events.backups import events_of_series
 from swarm_manager.core.events.certificates import events_of_certificate
 from swarm_manager.core.events.clusters import events_of_cluster
+from swarm_manager.core.events.follows import events_of_follow
 from swarm_manager.core.events.nodes import events_of_node
 from swarm_manager.core.events.services import events_of_service
 from swarm_manager.core.events.tasks import events_of_tasks
@@ -51,6 +54,7 @@ _SPECIAL: dict[int, _Found] = {
     OBJECT_KIND_CLUSTER: events_of_cluster,
     OBJECT_KIND_NODE: events_of_node,
     OBJECT_KIND_SERVICE: events_of_service,
+    OBJECT_KIND_STACK_FOLLOW: events_of_follow,
     OBJECT_KIND_VOLUME: events_of_volume,
 }
 
@@ -71,7 +75,7 @@ def events_of(view: View, change_set: ChangeSet) -> Iterator[ClusterEvent]:
             event.kind, event.id = kind.number, change.id
             event.of_container = isinstance(obj, Service) and is_standalone(obj)
             event.name = permission_name(obj)
-            event.stack = event.name if isinstance(obj, Stack) else _stack_of(obj)
+            event.stack = event.name if isinstance(obj, Stack | StackFollow) else _stack_of(obj)
             yield _shortened(event)
 
 

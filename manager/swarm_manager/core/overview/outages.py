@@ -29,6 +29,7 @@ from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.heartbeats import down_after_ns
 from swarm_manager.core.orchestrate.start_order import runs_once
 from swarm_manager.core.overview.failed_releases import blame_releases
+from swarm_manager.core.overview.follows import blame_failed_commits
 from swarm_manager.core.overview.lost_nodes import dependents, waiting_for_space, waiting_services
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_MISSING_TASKS, OF_SITES, OF_TASKS
 from swarm_manager.core.overview.problems import Finding, blame, worst_first
@@ -51,6 +52,7 @@ def explained(view: View, findings: Iterable[Finding], wall_ahead_ns: int = 0) -
     outages.blame_services()
     _blame_tasks(problems)
     blame_releases(view, problems)
+    blame_failed_commits(view, problems)
     _join_incidents(view, problems)
     return worst_first(copies)
 

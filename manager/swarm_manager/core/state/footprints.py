@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from immutables import Map
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import Stored, name_of
 from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import VERSION_SEPARATOR
@@ -135,7 +136,7 @@ def charged_name(obj: Stored) -> str:
         return next((user.partition("/")[0] for copy in obj.data for user in copy.users), "")
     if isinstance(obj, Volume) and obj.HasField("anonymous"):
         return obj.anonymous.service
-    if isinstance(obj, (Service, Config, Secret, Network, Volume, Stack)):
+    if isinstance(obj, (Service, Config, Secret, Network, Volume, Stack, StackFollow)):
         return name_of(obj).partition(VERSION_SEPARATOR)[0]
     return ""
 

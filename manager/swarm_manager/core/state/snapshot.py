@@ -19,6 +19,7 @@ from immutables import Map
 from swarm_api.alert_state_pb2 import Alerting
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import KINDS, Kind, O, Stored, is_leaving
 from swarm_api.naming import INGRESS_NETWORK, node_name
 from swarm_api.node_claims import hostname_of
@@ -72,6 +73,7 @@ class View:
     secrets: Map[str, Secret] = field(default_factory=Map)
     configs: Map[str, Config] = field(default_factory=Map)
     stacks: Map[str, Stack] = field(default_factory=Map)
+    stack_follows: Map[str, StackFollow] = field(default_factory=Map)
     users: Map[str, User] = field(default_factory=Map)
     groups: Map[str, Group] = field(default_factory=Map)
     roles: Map[str, Role] = field(default_factory=Map)

@@ -83,6 +83,11 @@ OF_DEPLOYERS = _lines("""
     task restart {task} --timeout {wait}
     stack config -c compose.yaml
     stack deploy -c compose.yaml shop --timeout {wait}
+    stack follow -d shop https://127.0.0.1:{closed}/shop.git --branch main -e A=1
+    stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack follow shop
+    stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack sync -d shop
+    stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack unfollow shop
+    stack follow -d shop https://127.0.0.1:{closed}/shop.git && stop -d
     stack history shop
     stack logs shop
     stack ls
@@ -221,6 +226,7 @@ REFUSED = {
     "cluster go-live --yes": "no rehearsal",
     "backups target rm offsite": "--force",
     "alert test": "channel",
+    "stack sync shop": "follows no repository",
     "port-forward db {closed}:5432": "is taken",
     "network trace web nowhere:80": "nowhere",
     "network rm shop_default": "shop_db",

@@ -1,0 +1,97 @@
+"""How a follow is doing, for people."""
+
+from swarm_api.follow_state_pb2 import StackFollow
+from swarm_api.kinds import STACK, name_of, redacted
+from swarm_api.objects_pb2 import StackRevision
+from swarm_api.stack_follows_pb2 import FollowStatus
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
+from swarm_manager.core.state.snapshot import View
+
+_Judgement = tuple[FollowStatus.State.ValueType, str]
+
+
+def status_of(view: View, follow: StackFollow) -> FollowStatus:
+    """Return the follow with its state, without its log and the values of its variables."""
+    state, reason = _judgement(view, follow)
+    status = FollowStatus(follow=redacted(follow), state=state, reason=reason)
+    status.variable_names.extend(sorted(follow.spec.variables))
+    if (remedy := _remedy(name_of(follow), state)) is not None:
+        status.remedy.CopyFrom(remedy)
+    return status
+
+
+def failure_of(view: View, follow: StackFollow) -> str:
+    """Return why the last commit with a verdict has failed; empty if it has worked. It lasts through later attempts."""
+    state, reason = _of_attempt(view, follow)
+    if state == FollowStatus.STATE_FAILED:
+        return reason
+    return "" if state == FollowStatus.STATE_CURRENT else follow.attempt.earlier_failure
+
+
+def revision_of(view: View, follow: StackFollow) -> StackRevision | None:
+    """Return the revision that the last attempt has left, unless a person has deployed another since."""
+    stack = view.named(STACK, name_of(follow))
+    if stack is None or not stack.history or stack.history[0].number != follow.attempt.revision:
+        return None
+    return stack.history[0]
+
+
+def resumption(stack: str) -> Remedy:
+    """Return how to resume a suspended follow."""
+    return Remedy(
+        action="Resume following, which deploys the branch's head.",
+        cli=f"resume it with 'swarm-cli stack sync {stack}', which deploys the branch's head",
+        rpc="SyncStack",
+        target=stack,
+    )
+
+
+def _judgement(view: View, follow: StackFollow) -> _Judgement:
+    if follow.suspended:
+        return FollowStatus.STATE_SUSPENDED, follow.suspended
+    if follow.is_requested:
+        return FollowStatus.STATE_CHECKING, "The head of the branch is being read."
+    if follow.HasField("fault"):
+        return FollowStatus.STATE_UNREACHABLE, follow.fault.error
+    return _of_attempt(view, follow)
+
+
+def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
+    attempt = follow.attempt
+    commit = f"Commit {attempt.commit[:7]}"
+    if attempt.outcome == FAILED:
+        return FollowStatus.STATE_FAILED, f"{commit} was not deployed. {attempt.error}"
+    if attempt.outcome == INTERRUPTED:
+        return FollowStatus.STATE_UNREACHABLE, f"{commit} will be tried again. {attempt.error}"
+    if attempt.outcome != DEPLOYED:
+        return FollowStatus.STATE_DEPLOYING, f"{commit} is being deployed."
+    revision = revision_of(view, follow)
+    if revision is None:
+        return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has deployed the stack since."
+    if revision.outcome == StackRevision.OUTCOME_FAILED:
+        return FollowStatus.STATE_FAILED, f"{commit} was deployed, and its service {revision.failed_service} failed."
+    if revision.outcome == StackRevision.OUTCOME_UNFINISHED:
+        return FollowStatus.STATE_UPDATING, f"{commit} is deployed, and its services are being updated."
+    return FollowStatus.STATE_CURRENT, f"The stack runs {short_commit(attempt)}."
+
+
+def _remedy(stack: str, state: FollowStatus.State.ValueType) -> Remedy | None:
+    if state == FollowStatus.STATE_SUSPENDED:
+        return resumption(stack)
+    if state == FollowStatus.STATE_FAILED:
+        return Remedy(
+            action="Push a correction, or have this commit tried again.",
+            cli=f"push a correction, or try this commit again with 'swarm-cli stack sync {stack}'",
+            rpc="SyncStack",
+            target=stack,
+        )
+    if state == FollowStatus.STATE_UNREACHABLE:
+        return Remedy(
+            action="The cluster keeps trying. Check the server and the settings of the follow.",
+            cli=f"check the server, and the settings that 'swarm-cli stack follow {stack}' shows",
+            rpc="FollowStack",
+            target=stack,
+        )
+    return None

@@ -1,0 +1,56 @@
+"""The problems of stacks that follow a repository."""
+
+from collections.abc import Iterator, Sequence
+
+from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
+from swarm_api.stack_follows_pb2 import FollowStatus
+
+from swarm_manager.core.follows.attempts import is_active
+from swarm_manager.core.follows.status import failure_of, revision_of, status_of
+from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
+from swarm_manager.core.overview.problems import Finding, Scope, blame, found
+from swarm_manager.core.state.snapshot import View
+
+_FAILED = "follow_failed"
+
+
+def follow_problems(view: View) -> Iterator[Finding]:
+    """Yield a problem for each failed commit, and for each repository that cannot be followed."""
+    for follow in view.stack_follows.values():
+        if not is_active(view, follow):
+            continue
+        stack, status = name_of(follow), status_of(view, follow)
+        problems = []
+        if failure := failure_of(view, follow):
+            problems.append(Problem(kind=_FAILED, title=f"A commit for {stack} has failed", reason=failure))
+            if status.state == FollowStatus.STATE_FAILED:
+                problems[-1].remedy.CopyFrom(status.remedy)
+                problems[-1].since.CopyFrom(follow.attempt.ended_at)
+        is_retrying = status.state == FollowStatus.STATE_DEPLOYING and follow.attempt.interruptions > 0
+        if status.state == FollowStatus.STATE_UNREACHABLE or is_retrying:
+            is_lasting = follow.HasField("fault") and not follow.fault.is_outage
+            problem = Problem(
+                kind="follow_refused" if is_lasting else "follow_unreachable",
+                title=f"{stack} cannot follow its repository",
+                reason=status.reason,
+                remedy=status.remedy,
+                since=follow.fault.since,
+            )
+            problems.append(problem)
+        for problem in problems:
+            problem.severity = SEVERITY_WARNING  # what ran before still runs
+            yield found(problem, Scope(STACK.noun, stack), follow.id)
+
+
+def blame_failed_commits(view: View, problems: Sequence[Problem]) -> None:
+    """Put a commit whose revision has failed under the problem of that service, which knows the ways on."""
+    for problem in problems:
+        follow = view.stack_follows.get(problem.id.partition("/")[2]) if problem.kind == _FAILED else None
+        revision = None if follow is None else revision_of(view, follow)
+        service = None if revision is None else view.named(SERVICE, revision.failed_service)
+        if service is None:
+            continue
+        for cause in problems:
+            if cause.service_id == service.id and cause.kind in OF_UPDATES | OF_TASKS:
+                blame(cause, problem)

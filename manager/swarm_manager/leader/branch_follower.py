@@ -1,0 +1,200 @@
+"""Reads the branches that stacks follow, and has each new head deployed (`core/follows/attempts.py`)."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from pathlib import Path
+from typing import Protocol
+
+import structlog
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.follow_state_pb2 import FollowAttempt, StackFollow
+from swarm_api.kinds import CLUSTER, STACK_FOLLOW, name_of
+
+from swarm_manager import git_checkout
+from swarm_manager.core.follows import attempts
+from swarm_manager.core.follows.rights import login_of, why_not_allowed
+from swarm_manager.core.follows.status import failure_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import JournalFullError, UnavailableError
+from swarm_manager.git_checkout import CheckoutError, Head, Remote
+from swarm_manager.leader.jobs import Job, Jobs, commit
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+_log = structlog.get_logger("follows")
+_READS_AT_ONCE, _ATTEMPTS_AT_ONCE = 8, 2
+_MAX_LOG = 32_000  # characters
+_BUG = "The manager failed on it because of a bug; its log has the details."
+
+#: Serves the door on a socket, for the attempt with this number of the follow with this id.
+Serve = Callable[[str, int, Path], AbstractAsyncContextManager[None]]
+_Key = tuple[str, int]  # a follow's id and generation
+_Step = Callable[[StackFollow, Timestamp], StackFollow]
+
+
+class Git(Protocol):
+    """What is needed of `git_checkout`. Both calls raise CheckoutError."""
+
+    async def head_of(self, remote: Remote, /) -> Head:
+        """Return the head of the branch."""
+
+    async def deploy_head(
+        self,
+        remote: Remote,
+        stack: str,
+        path: str,
+        variables: Mapping[str, str],
+        serve: Callable[[Path], AbstractAsyncContextManager[None]],
+        on_commit: Callable[[str, str], Awaitable[None]],
+        on_output: Callable[[str], None],
+        /,
+    ) -> object:
+        """Fetch the head, and build and deploy it through the socket."""
+
+
+class BranchFollower:
+    """The leader's loop. It does nothing while no stack follows a repository."""
+
+    def __init__(self, store: Store, serve: Serve, git: Git = git_checkout) -> None:
+        self._store = store
+        self._serve = serve
+        self._git = git
+        self._reads = asyncio.Semaphore(_READS_AT_ONCE)
+        self._attempts = asyncio.Semaphore(_ATTEMPTS_AT_ONCE)
+        self._reports: dict[str, FollowAttempt] = {}
+
+    def running_attempt(self, follow_id: str) -> FollowAttempt | None:
+        """Return the number and the log so far of the follow's attempt, while its process runs here."""
+        return self._reports.get(follow_id)
+
+    async def run(self, term: int) -> None:
+        """Work until cancelled."""
+        due_s: dict[_Key, float] = {}
+
+        async def work(key: _Key) -> None:
+            await self.check(term, key)
+            follow = self._store.snapshot.stack_follows.get(key[0], StackFollow())
+            due_s[key] = time.monotonic() + attempts.pause_s(follow)
+
+        async with self._store.subscribe(STACK_FOLLOW, CLUSTER) as changes, asyncio.TaskGroup() as group:
+            jobs: Jobs[_Key] = Jobs(group, changes.wake)
+            while True:
+                view, now_s, running = self._store.snapshot, time.monotonic(), jobs.running
+                active = {
+                    _key(follow): follow for follow in view.stack_follows.values() if attempts.is_active(view, follow)
+                }
+                for key in due_s.keys() - active.keys():
+                    del due_s[key]
+                wanted: dict[_Key, Job] = {
+                    key: partial(work, key)
+                    for key, follow in active.items()
+                    if key in running or follow.is_requested or due_s.get(key, now_s) <= now_s
+                }
+                jobs.keep(wanted)
+                await changes.wait(min((due_s[key] - now_s for key in active.keys() - wanted.keys()), default=None))
+
+    async def check(self, term: int, key: _Key) -> None:
+        """Read the head of one follow, and deploy it if that is due."""
+        async with self._reads:
+            follow = self._present(key)
+            head = None if follow is None else await self._read_head(term, follow)
+        follow = self._present(key)
+        if follow is None or head is None:
+            return
+
+        def begin(stored: StackFollow, now: Timestamp) -> StackFollow:
+            return attempts.with_head(stored, head.branch, head.commit, now, failure_of(self._store.snapshot, stored))
+
+        number = follow.attempt.number + 1
+        await self._record(term, key, begin)
+        follow = self._present(key)
+        if follow is not None and attempts.is_running(follow, number):
+            await self._attempt(term, follow)
+
+    async def _read_head(self, term: int, follow: StackFollow) -> Head | None:
+        """Return the head; None after recording why it cannot be read."""
+        error, is_outage = why_not_allowed(self._store.snapshot, follow), False
+        if error is None:
+            try:
+                return await self._git.head_of(self._remote(follow, follow.spec.branch))
+            except CheckoutError as failure:
+                error, is_outage = str(failure), failure.is_outage
+            except Exception:  # noqa: BLE001 - one repository must not take the leader down
+                _log.exception("the head of a branch could not be read", stack=name_of(follow))
+                error, is_outage = _BUG, True
+        await self._record(
+            term,
+            _key(follow),
+            lambda stored, now: attempts.with_fault(
+                stored, error, now, is_outage=is_outage, is_answer=follow.is_requested
+            ),
+        )
+        return None
+
+    async def _attempt(self, term: int, follow: StackFollow) -> None:
+        report = self._reports[follow.id] = FollowAttempt(number=follow.attempt.number)
+        if self._attempts.locked():
+            report.log = "Waiting for the deploys of other stacks.\n"
+        try:
+            async with self._attempts:
+                await self._deploy(term, follow, report)
+            await self._record(term, _key(follow), lambda stored, now: attempts.ended(stored, report, now))
+        finally:
+            if self._reports.get(follow.id) is report:
+                del self._reports[follow.id]
+
+    async def _deploy(self, term: int, follow: StackFollow, report: FollowAttempt) -> None:
+        """Run the attempt's process, and write into `report` its log and what holds if it has not deployed."""
+
+        async def on_commit(commit_id: str, subject: str) -> None:
+            await self._record(
+                term, _key(follow), lambda stored, _: attempts.with_commit(stored, report.number, commit_id, subject)
+            )
+
+        def on_output(text: str) -> None:
+            whole = report.log + text.encode(errors="replace").decode()
+            report.log = whole[-_MAX_LOG:]
+            report.log_offset += max(len(whole) - _MAX_LOG, 0)
+
+        report.outcome, report.error = attempts.INTERRUPTED, "Its process ended without deploying."
+        if (refusal := why_not_allowed(self._store.snapshot, follow)) is not None:  # it may have waited for its turn
+            report.error = refusal
+            return
+        remote, spec = self._remote(follow, follow.attempt.branch), follow.spec
+        serve = partial(self._serve, follow.id, report.number)
+        try:
+            await self._git.deploy_head(
+                remote, name_of(follow), spec.path, dict(spec.variables), serve, on_commit, on_output
+            )
+        except CheckoutError as error:
+            report.outcome = attempts.INTERRUPTED if error.is_outage else attempts.FAILED
+            report.error = str(error).encode(errors="replace").decode()
+        except (UnavailableError, JournalFullError):
+            raise
+        except Exception:  # noqa: BLE001 - likewise
+            _log.exception("a commit could not be deployed", stack=name_of(follow))
+            report.error = _BUG
+
+    def _remote(self, follow: StackFollow, branch: str) -> Remote:
+        return Remote(follow.spec.url, branch, login_of(self._store.snapshot, follow), follow.spec.host_keys)
+
+    def _present(self, key: _Key) -> StackFollow | None:
+        """Return the follow, unless a person has removed, changed or suspended it since the work began."""
+        view = self._store.snapshot
+        follow = view.stack_follows.get(key[0])
+        return follow if follow is not None and _key(follow) == key and attempts.is_active(view, follow) else None
+
+    async def _record(self, term: int, key: _Key, step: _Step) -> None:
+        def decide(_: View, changes: ChangeSetBuilder) -> None:
+            stored = self._present(key)
+            if stored is not None and (changed := step(stored, changes.now)) != stored:
+                changes.update(changed)
+
+        await commit(self._store, term, decide)
+
+
+def _key(follow: StackFollow) -> _Key:
+    return follow.id, follow.generation
