@@ -12,6 +12,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_stopped
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
@@ -69,7 +70,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
                     "fixed number of replicas."
                 )
             reply.warnings.append(f"Service {name_of(service)} is not autoscaled for now, because {reason}.")
-        else:
+        elif not isinstance(reply, DeployStackResponse):
             reply.warnings.extend(_about_scale(before.spec, service.spec))
 
 
@@ -80,13 +81,13 @@ def _is_scale(before: ServiceSpec, after: ServiceSpec) -> bool:
 
 
 def _about_scale(before: ServiceSpec, after: ServiceSpec) -> Iterator[str]:
-    is_stop_or_start = after.replicated.stopped_replicas or before.replicated.stopped_replicas
-    if before == after or is_stop_or_start or not _is_scale(before, after):
+    is_start = is_stopped(before) and after.replicated.replicas == before.replicated.stopped_replicas
+    if before == after or is_start or is_stopped(after) or not _is_scale(before, after):
         return
     name, settings = after.annotations.name, after.autoscale
     if not after.replicated.replicas:
         yield f"Service {name} is autoscaled, but stays at 0 replicas until you scale it up or deploy it again."
-    elif before.replicated.replicas:
+    else:
         yield (
             f"Service {name} is autoscaled from {settings.min_replicas} to {settings.max_replicas} replicas, so this "
             f"count does not last: it grows as soon as the load asks for more, and shrinks after "

@@ -3,8 +3,11 @@
 import json
 
 import pytest
+from swarm_api.client.client import Client
+from swarm_api.control_pb2 import PreviewServiceChangeRequest
 from swarm_api.types_pb2 import TASK_STATE_FAILED
 from swarm_manager.core.autoscale.rules import Memory
+from swarm_manager.core.events.services import events_of_service
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.http.docker.translate.fields import Fields
 from swarm_manager.http.docker.translate.service_spec import SERVICE_SPEC, read_service_spec
@@ -56,6 +59,35 @@ def test_replicas_follow_the_load_and_use_up_no_revision(cluster, swarm, grown):
     assert len(json.loads(swarm("stack", "history", "shop", "--format", "json").out)["revisions"]) == 1
 
 
+def test_a_change_is_an_event_with_its_cause(cluster, up, load):
+    up()
+    before = cluster.service("shop_web")
+    load.cores = 2.0
+    load.last(60)
+    [event] = events_of_service(cluster.snapshot, before, cluster.service("shop_web"))
+    assert (event.action, event.by) == ("scale", "autoscaling")
+    assert event.reason == "from 2 to 4: 1 cores for each replica, with a target of 0.5"
+
+
+def test_a_paused_update_may_grow_with_the_release_that_works_but_not_shrink(cluster, up, grown):
+    cluster.end_image("app:2", TASK_STATE_FAILED)
+    up(image="app:2", deploy={"update_config": {"parallelism": 1}})
+    grown.cores = 4.0
+    grown.last(120)
+    assert [task.spec.container.image for task in cluster.running("shop_web")] == ["app:1"] * 8
+    grown.cores = 0.0
+    grown.last(400)
+    assert grown.replicas == 8
+
+
+def test_the_page_is_told_what_a_scale_will_do(grown):
+    with Client.connect() as client:
+        for count, said in ((9, "does not last"), (11, "cannot have 11"), (0, "stays at 0")):
+            request = PreviewServiceChangeRequest(id="shop_web", replicas=count)
+            preview = client.connection.call(lambda stub: stub.PreviewServiceChange, request)
+            assert said in preview.warnings[0]
+
+
 def test_a_steady_load_commits_nothing(cluster, grown):
     index = cluster.snapshot.index
     grown.last(600)
@@ -95,7 +127,8 @@ def test_deploys_and_rollbacks_keep_the_count(swarm, up, load, deploy):
     up(deploy=deploy)
     load.cores = 3.0
     load.last(60)
-    assert "replicas" not in up("--dry-run", deploy=deploy).out
+    plan = json.loads(up("--dry-run", "--format", "json", deploy=deploy).out)
+    assert {change["action"] for change in plan["changes"]} == {"unchanged"}
     up(deploy=deploy, image="app:2")
     assert load.replicas == 6
     load.cores = 4.0
