@@ -104,6 +104,8 @@ LISTINGS = (
     "info",
     "join-token ls",
     "backup-target ls",
+    "backups target inspect",
+    "backups target ls",
     "join-token manager",
     "join-token worker",
     "ls",

@@ -30,13 +30,14 @@ def test_every_kind_has_a_descriptor_and_a_permission():
 
 def test_a_field_that_is_named_like_a_credential_is_confidential_or_known_to_be_public():
     names_of_secrets = {
+        "FollowSpec.secret",
         "SecretReference.secret_id",
         "SecretReference.secret_name",
         "BasicAuth.secret",
         "Route.certificate_secret",
         "WebConfig.certificate_secret",
     }
-    public_keys = {"NodeDescription.overlay_key", "BackupTargetSpec.host_key"}
+    public_keys = {"FollowSpec.host_keys", "NodeDescription.overlay_key", "BackupTargetSpec.host_key"}
     errors = {"NodeDescription.overlay_key_error", "Certificate.secret_problem"}
     shown = set()
     for kind in KINDS.values():

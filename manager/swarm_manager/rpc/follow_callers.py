@@ -28,7 +28,7 @@ _CALLS_OF_A_DEPLOY = frozenset(
 async def serve_attempt(
     store: Store, make_server: Callable[[Authenticate], grpc.aio.Server], follow_id: str, number: int, path: Path
 ) -> AsyncIterator[None]:
-    """Meanwhile, whoever can open the socket at `path` calls as this attempt of this follow."""
+    """Meanwhile, anyone who can open the socket at `path` calls as this attempt of this follow."""
 
     async def authenticate(peer: Peer) -> Caller:
         if peer.method not in _CALLS_OF_A_DEPLOY:

@@ -23,7 +23,7 @@ _SCAN_S = 45.0  # leaves room for the leader's wait for a silent server
 
 
 class Follows:
-    """The cluster deploys each new head of a branch, with the rights of whoever set that up."""
+    """The cluster deploys each new head of a branch, with the rights of the user who set that up."""
 
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection

@@ -8,6 +8,7 @@ import grpc
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.dispatcher_pb2 import Dial
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Config, Network, Secret, Service
 from swarm_api.security import identity
@@ -286,7 +287,8 @@ def _furnished() -> MemoryStore:
     service.spec.task.container.image = "busybox:1"
     service.spec.replicated.replicas = 2
     service.spec.task.networks.add(target="network1")
-    store.put(founded, manager, worker, network, secret, config, service)
+    follow = StackFollow(id="follow1", spec={"annotations": {"name": "followed"}, "url": "https://git.test/a.git"})
+    store.put(founded, manager, worker, network, secret, config, service, follow)
     service.spec.task.container.image = "busybox:2"  # so that there is an update under way, and a way back
     store.put(service)
     return store

@@ -46,7 +46,13 @@ from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.reboots_pb2 import AdvanceRebootRequest, StartRebootRequest
 from swarm_api.routes_pb2 import ListRoutesRequest
 from swarm_api.security import identity
-from swarm_api.stack_follows_pb2 import FollowStackRequest, ScanHostKeysRequest, SyncStackRequest
+from swarm_api.stack_follows_pb2 import (
+    FollowStackRequest,
+    GetStackFollowRequest,
+    ScanHostKeysRequest,
+    SyncStackRequest,
+    UnfollowStackRequest,
+)
 from swarm_api.standalone_pb2 import CreateContainerRequest
 
 CSR = identity.new_key_and_csr()[1]
@@ -174,7 +180,9 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "FollowStack": [
             FollowStackRequest(spec={"annotations": {"name": "shop"}, "url": "https://git.test/shop.git", "path": "a"})
         ],
-        "SyncStack": [SyncStackRequest(name="shop")],
+        "SyncStack": [SyncStackRequest(name="followed")],
+        "UnfollowStack": [UnfollowStackRequest(name="followed")],
+        "GetStackFollow": [GetStackFollowRequest(name="followed")],
         "ScanHostKeys": [ScanHostKeysRequest(url="git@git.test:shop.git")],
         "SilenceAlerts": [SilenceAlertsRequest(pattern="w*", duration_s=60)],
         "SetLogDrain": [SetLogDrainRequest(receiver={"url": "http://127.0.0.1:9/loki/api/v1/push"})],
