@@ -37,7 +37,7 @@ _LEFT_OUT = re.compile(
     )""",
     re.VERBOSE,
 )
-_NOBODY = "nobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n"  # ssh runs as this user for git
+_SSH_USER = "nobody"  # git runs ssh as this user
 _ENTRYPOINT = "usr/lib/raftswarm/bin/entrypoint"
 
 
@@ -88,7 +88,7 @@ def _own_layer(installation: Installation, architecture: str, work: Path, author
     keep_bytecode = f"import sys; sys.pycache_prefix = '{STATE_DIR}/bytecode'\n"
     write(environment.site_packages(root, _PYTHON) / "bytecode.pth", keep_bytecode)
     # What the packages' scripts would have made.
-    write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\n" + _NOBODY)
+    write(root / "etc/passwd", f"root:x:0:0:root:/root:/bin/sh\n{_SSH_USER}:x:65534:65534::/nonexistent:/bin/false\n")
     write(root / "etc/group", "root:x:0:\n")
     write(root / "etc/nsswitch.conf", "hosts: files dns\n")
     write(root / "etc/ssl/certs/ca-certificates.crt", authorities)

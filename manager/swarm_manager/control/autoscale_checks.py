@@ -1,4 +1,4 @@
-"""What users' writes may do to an autoscaled service, and what they are told."""
+"""What users' writes may do to an autoscaled service, and what they learn of it."""
 
 from collections.abc import Iterator
 

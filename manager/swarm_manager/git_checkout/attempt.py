@@ -29,7 +29,7 @@ class Deployed(NamedTuple):
 
 
 class Job(NamedTuple):
-    """What `deploy_process.py` is told."""
+    """What `deploy_process.py` receives."""
 
     group: int
     socket: str

@@ -20,7 +20,7 @@ from swarm_manager.git_checkout.remote import (
 )
 from swarm_manager.git_checkout.sandbox import Ended, Sandbox, require_program
 
-_NOBODY = 65534  # ssh refuses to run as a user without an account; the group still sets it apart
+_SSH_USER_ID = 65534  # ssh refuses to run as a user without an account; the group still sets it apart
 _BRANCHES = "refs/heads/"
 _SHA1_LENGTH = 40
 _MAX_SUBJECT_LENGTH = 200
@@ -48,7 +48,7 @@ _SSH_OPTIONS = (
 _CAUSES = {
     r"Host key verification failed": (
         "The host key of {host} is not the one that was confirmed; "
-        "if the server really has a new key, follow the repository again and confirm that key."
+        "if the server really has a new key, follow the repository again with that key (--host-key)."
     ),
     r"certificate (verif|problem|subject)|SSL: ": (
         "The certificate of {host} is not trusted ({said}); renew it, or add its CA to the managers' machines."
@@ -76,7 +76,7 @@ class Clone:
         self._sandbox = sandbox
         self._remote = remote
         self._server = server_of(remote.url)
-        self._user = _NOBODY if is_ssh(remote.url) else sandbox.group
+        self._user = _SSH_USER_ID if is_ssh(remote.url) else sandbox.group
         self._work = sandbox.make_folder("work", 0o770)
         self._logins = sandbox.make_folder("login", 0o750)
         self._git_folder = self._work / "git"

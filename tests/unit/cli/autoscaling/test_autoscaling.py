@@ -80,7 +80,7 @@ def test_a_paused_update_may_grow_with_the_release_that_works_but_not_shrink(clu
     assert grown.replicas == 8
 
 
-def test_the_page_is_told_what_a_scale_will_do(grown):
+def test_the_page_learns_what_a_scale_will_do(grown):
     with Client.connect() as client:
         for count, said in ((9, "does not last"), (11, "cannot have 11"), (0, "stays at 0")):
             request = PreviewServiceChangeRequest(id="shop_web", replicas=count)
