@@ -50,6 +50,7 @@ service update --env-add B=2 api
 service update --route-add api.test api
 service create -d --name agent --mode global --constraint node.labels.zone==b --limit-memory 64M {_IDLE}
 service create -d --name leap --mode replicated-job --schedule '0 3 29 2 *' --time-zone Europe/Berlin {_IDLE}
+service create -d --name elastic --replicas 0 --autoscale-min 2 --autoscale-max 4 --autoscale-cpu 0.5 {_IDLE}
 stack deploy -c /run/shop/compose.yaml shop
 role create restarter --allow 'get,update service web-*'
 group create team --role restarter --namespace shop
