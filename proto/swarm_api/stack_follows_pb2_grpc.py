@@ -77,7 +77,7 @@ class StackFollowsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SyncStack(self, request, context):
-        """Deploys the head now, also if it has failed before, and resumes a suspended follow.
+        """Deploys the head now, also if it has failed before.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -34,7 +34,7 @@ class StackFollowsStub:
     FollowStack: _grpc.UnaryUnaryMultiCallable[_stack_follows_pb2.FollowStackRequest, _stack_follows_pb2.FollowStackResponse]
     """Has a stack follow a repository with the caller's rights, or replaces its settings. The head is deployed at once."""
     SyncStack: _grpc.UnaryUnaryMultiCallable[_stack_follows_pb2.SyncStackRequest, _stack_follows_pb2.SyncStackResponse]
-    """Deploys the head now, also if it has failed before, and resumes a suspended follow."""
+    """Deploys the head now, also if it has failed before."""
     UnfollowStack: _grpc.UnaryUnaryMultiCallable[_stack_follows_pb2.UnfollowStackRequest, _stack_follows_pb2.UnfollowStackResponse]
     """Ends following. The stack keeps running."""
     GetStackFollow: _grpc.UnaryUnaryMultiCallable[_stack_follows_pb2.GetStackFollowRequest, _stack_follows_pb2.GetStackFollowResponse]
@@ -50,7 +50,7 @@ class StackFollowsAsyncStub(StackFollowsStub):
     FollowStack: _aio.UnaryUnaryMultiCallable[_stack_follows_pb2.FollowStackRequest, _stack_follows_pb2.FollowStackResponse]  # type: ignore[assignment]
     """Has a stack follow a repository with the caller's rights, or replaces its settings. The head is deployed at once."""
     SyncStack: _aio.UnaryUnaryMultiCallable[_stack_follows_pb2.SyncStackRequest, _stack_follows_pb2.SyncStackResponse]  # type: ignore[assignment]
-    """Deploys the head now, also if it has failed before, and resumes a suspended follow."""
+    """Deploys the head now, also if it has failed before."""
     UnfollowStack: _aio.UnaryUnaryMultiCallable[_stack_follows_pb2.UnfollowStackRequest, _stack_follows_pb2.UnfollowStackResponse]  # type: ignore[assignment]
     """Ends following. The stack keeps running."""
     GetStackFollow: _aio.UnaryUnaryMultiCallable[_stack_follows_pb2.GetStackFollowRequest, _stack_follows_pb2.GetStackFollowResponse]  # type: ignore[assignment]
@@ -75,7 +75,7 @@ class StackFollowsServicer(metaclass=_abc_1.ABCMeta):
         request: _stack_follows_pb2.SyncStackRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_stack_follows_pb2.SyncStackResponse, _abc.Awaitable[_stack_follows_pb2.SyncStackResponse]]:
-        """Deploys the head now, also if it has failed before, and resumes a suspended follow."""
+        """Deploys the head now, also if it has failed before."""
 
     @_abc_1.abstractmethod
     def UnfollowStack(

@@ -77,15 +77,15 @@ def follow(
 
 @click.command("sync")
 @click.argument("name", type=STACK, metavar="STACK")
+@click.option("--resume", is_flag=True, help="Follow again after a stop or a rollback, and so undo that.")
 @format_option
 @wait_options
-def sync(name: str, detach: bool, quiet: bool, timeout_s: float) -> None:
+def sync(name: str, resume: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Deploy the head of a followed branch now.
 
-    It also tries a failed commit again, and resumes following after a stop or a rollback. The command waits until the
-    services run.
+    It also tries a failed commit again. The command waits until the services run.
     """
-    current().client.follows.sync(name)
+    current().client.follows.sync(name, resume=resume)
     _wait(name, Wait(detach, quiet, timeout_s))
 
 

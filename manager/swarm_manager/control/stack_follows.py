@@ -28,7 +28,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import needs_to_use
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.checks import refusals
-from swarm_manager.core.follows.status import status_of
+from swarm_manager.core.follows.status import resumption, status_of
 from swarm_manager.core.rehearsal import GO_LIVE, is_rehearsal
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -79,12 +79,15 @@ class StackFollowRpcs(ServicerBase):
         return await write(self._store, request, FollowStackResponse, decide)
 
     async def SyncStack(self, request: SyncStackRequest) -> SyncStackResponse:
-        """Resume the follow, and ask the leader for an attempt."""
+        """Ask the leader for an attempt."""
 
         def decide(view: View, changes: ChangeSetBuilder) -> SyncStackResponse:
             require(view, ["update"], STACK.noun, request.name)
             follow = _find(view, request.name)
             _refuse_rehearsal(view)
+            if follow.suspended and not request.resume:
+                cause = f"{follow.suspended} So {request.name} does not follow its repository for now"
+                raise RefusedError(cause, resumption(request.name))
             changes.follow(attempts.requested(follow))
             return SyncStackResponse()
 

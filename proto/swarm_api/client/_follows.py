@@ -52,9 +52,9 @@ class Follows:
         request = FollowStackRequest(spec=spec, request_id=new_id())
         return self._connection.call_on(lambda channel: StackFollowsStub(channel).FollowStack, request).warnings
 
-    def sync(self, stack: str) -> None:
-        """Have the head deployed now, also if it has failed or the follow is suspended. Do not wait for it."""
-        request = SyncStackRequest(name=stack, request_id=new_id())
+    def sync(self, stack: str, *, resume: bool = False) -> None:
+        """Have the head deployed now, also if it has failed, and do not wait. A suspended follow needs `resume`."""
+        request = SyncStackRequest(name=stack, resume=resume, request_id=new_id())
         self._connection.call_on(lambda channel: StackFollowsStub(channel).SyncStack, request)
 
     def unfollow(self, stack: str) -> None:

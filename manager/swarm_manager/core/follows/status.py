@@ -42,9 +42,10 @@ def resumption(stack: str) -> Remedy:
     """Return how to resume a suspended follow."""
     return Remedy(
         action="Resume following, which deploys the branch's head.",
-        cli=f"resume it with 'swarm-cli stack sync {stack}', which deploys the branch's head",
+        cli=f"resume it with 'swarm-cli stack sync --resume {stack}', which deploys the branch's head",
         rpc="SyncStack",
         target=stack,
+        field="resume",
     )
 
 

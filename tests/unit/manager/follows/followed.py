@@ -88,8 +88,8 @@ class Followed:
         spec = {"annotations": {"name": "shop"}, "url": URL, **settings}
         await self.call("FollowStack", FollowStackRequest(spec=spec), who)
 
-    async def sync(self) -> None:
-        await self.call("SyncStack", SyncStackRequest(name="shop"))
+    async def sync(self, *, resume: bool = True) -> None:
+        await self.call("SyncStack", SyncStackRequest(name="shop", resume=resume))
 
     async def stop(self) -> Any:
         return await self.call("ChangeServices", ChangeServicesRequest(stack="shop", action="ACTION_STOP"))

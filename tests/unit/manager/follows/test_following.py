@@ -194,14 +194,16 @@ DECISIONS = {
 
 
 @pytest.mark.parametrize("decision", DECISIONS)
-async def test_a_persons_decision_stands_until_a_sync(shop, decision):
+async def test_a_persons_decision_stands_until_it_is_resumed(shop, decision):
     shop.head = "2"
     await shop.poll()
     index = shop.store.snapshot.index
     reply = await DECISIONS[decision](shop)
     assert shop.store.snapshot.index == index + 1
-    assert "'swarm-cli stack sync shop'" in " ".join(reply.warnings)
+    assert "'swarm-cli stack sync --resume shop'" in " ".join(reply.warnings)
     shop.head = "3"
+    with pytest.raises(StatusError, match="--resume"):
+        await shop.sync(resume=False)
     await shop.poll()
     assert shop.fetched == ["1", "2"]
     assert (await shop.status()).state == FollowStatus.STATE_SUSPENDED
