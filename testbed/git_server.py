@@ -69,8 +69,9 @@ class GitServer:
 
     def start(self) -> None:
         """Serve both protocols."""
-        dropbear = ["dropbear", "-F", "-E", "-s", "-j", "-k", "-P", self.folder / "ssh.pid", "-r", self.folder / "host"]
-        accounts = ["unshare", "--mount", "sh", "-c", _WITH_OWN_ACCOUNTS, "sh", self.folder]
+        files = ["-P", str(self.folder / "ssh.pid"), "-r", str(self.folder / "host")]
+        dropbear = ["dropbear", "-F", "-E", "-s", "-j", "-k", *files]
+        accounts = ["unshare", "--mount", "sh", "-c", _WITH_OWN_ACCOUNTS, "sh", str(self.folder)]
         self._serve("ssh", [*accounts, *dropbear, "-p", f"{self.address}:{self.ssh_port}"])
         https = Path(__file__).with_name("git_https.py")
         self._serve("https", [sys.executable, "-I", https, self.address, str(self.https_port), self.folder])

@@ -107,6 +107,7 @@ class StackFollow(_message.Message):
     ATTEMPT_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
+    HAS_DEPLOYED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user_id: _builtins.str
     """whose present rights the deploys have; empty: those of root"""
@@ -118,6 +119,8 @@ class StackFollow(_message.Message):
     """a person has asked for an attempt that has not begun"""
     generation: _builtins.int
     """raised by each decision of a person; what the leader began before it is void"""
+    has_deployed: _builtins.bool
+    """an attempt has deployed with these settings"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -143,10 +146,11 @@ class StackFollow(_message.Message):
         attempt: Global___FollowAttempt | None = ...,
         fault: Global___FollowFault | None = ...,
         generation: _builtins.int = ...,
+        has_deployed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "generation", b"generation", "has_deployed", b"has_deployed", "id", b"id", "is_requested", b"is_requested", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -164,7 +168,9 @@ class FollowAttempt(_message.Message):
 
     class _OutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[FollowAttempt._Outcome.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
-        OUTCOME_RUNNING: FollowAttempt._Outcome.ValueType  # 0
+        OUTCOME_UNSPECIFIED: FollowAttempt._Outcome.ValueType  # 0
+        """there was no attempt"""
+        OUTCOME_RUNNING: FollowAttempt._Outcome.ValueType  # 5
         """it has not; a new leader repeats it"""
         OUTCOME_DEPLOYED: FollowAttempt._Outcome.ValueType  # 1
         """the stack has the commit; whether that works is the outcome of `revision`"""
@@ -178,7 +184,9 @@ class FollowAttempt(_message.Message):
     class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper):
         """How it ended."""
 
-    OUTCOME_RUNNING: FollowAttempt.Outcome.ValueType  # 0
+    OUTCOME_UNSPECIFIED: FollowAttempt.Outcome.ValueType  # 0
+    """there was no attempt"""
+    OUTCOME_RUNNING: FollowAttempt.Outcome.ValueType  # 5
     """it has not; a new leader repeats it"""
     OUTCOME_DEPLOYED: FollowAttempt.Outcome.ValueType  # 1
     """the stack has the commit; whether that works is the outcome of `revision`"""
@@ -202,6 +210,7 @@ class FollowAttempt(_message.Message):
     LOG_OFFSET_FIELD_NUMBER: _builtins.int
     INTERRUPTIONS_FIELD_NUMBER: _builtins.int
     EARLIER_FAILURE_FIELD_NUMBER: _builtins.int
+    IS_RETRY_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     branch: _builtins.str
@@ -223,6 +232,8 @@ class FollowAttempt(_message.Message):
     """how many attempts in a row were interrupted before it"""
     earlier_failure: _builtins.str
     """why the last commit before it failed, if none has worked since"""
+    is_retry: _builtins.bool
+    """a person has asked for the commit of the attempt before it"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -243,10 +254,11 @@ class FollowAttempt(_message.Message):
         log_offset: _builtins.int = ...,
         interruptions: _builtins.int = ...,
         earlier_failure: _builtins.str = ...,
+        is_retry: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "is_retry", b"is_retry", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

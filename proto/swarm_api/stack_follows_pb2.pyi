@@ -33,7 +33,7 @@ class FollowStatus(_message.Message):
 
     class _StateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[FollowStatus._State.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
-        STATE_UNKNOWN: FollowStatus._State.ValueType  # 0
+        STATE_UNSPECIFIED: FollowStatus._State.ValueType  # 0
         STATE_CHECKING: FollowStatus._State.ValueType  # 1
         """a person has asked, and the head is being read"""
         STATE_DEPLOYING: FollowStatus._State.ValueType  # 2
@@ -52,7 +52,7 @@ class FollowStatus(_message.Message):
     class State(_State, metaclass=_StateEnumTypeWrapper):
         """What it is doing. A client that waits for an attempt asks until the state is neither CHECKING nor DEPLOYING."""
 
-    STATE_UNKNOWN: FollowStatus.State.ValueType  # 0
+    STATE_UNSPECIFIED: FollowStatus.State.ValueType  # 0
     STATE_CHECKING: FollowStatus.State.ValueType  # 1
     """a person has asked, and the head is being read"""
     STATE_DEPLOYING: FollowStatus.State.ValueType  # 2

@@ -145,7 +145,7 @@ def _wait(name: str, wait: Wait) -> None:
     session = current()
     follows, is_quiet = session.client.follows, wait.quiet or session.format != "table"
     with goes_on_when_interrupted():
-        status = follows.wait(name, lambda text: is_quiet or echo(text, nl=False))
+        status = follows.wait(name, lambda text: None if is_quiet else echo(text, nl=False))
         if status.state == FollowStatus.STATE_UPDATING and not is_quiet:
             echo(status.reason)
         later = poll(lambda: follows.get(name), wait.timeout_s or None, patient=session.client.connection)

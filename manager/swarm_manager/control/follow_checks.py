@@ -1,19 +1,26 @@
 """Where writes meet stacks that follow a repository: the fence of an attempt, and people's decisions."""
 
+from collections.abc import Callable, Iterator
+
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
-from swarm_api.spec.modes import is_stopped
+from swarm_api.objects_pb2 import Stack
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.status import resumption
+from swarm_manager.core.orchestrate.spec_changes import is_switched_off
+from swarm_manager.core.orchestrate.stack_outcome import FAILED, request_of
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller_name, calling, follow_of
 from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.lookup import first_few
 
 
 def calling_follow(view: View) -> StackFollow | None:
@@ -43,6 +50,37 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
     if consents or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
+    stack = view.named(STACK, request.name)
+    if stack is not None and not follow.has_deployed:
+        _refuse_lost_variables(stack, request)
+
+
+def _refuse_lost_variables(stack: Stack, request: DeployStackRequest) -> None:
+    """A `.env` is seldom committed, and without it a database would get an empty password."""
+    if lost := sorted(name for name in request.used_variables.unset if stack.variables.values.get(name)):
+        raise RefusedError(
+            f"These variables had a value when the stack was last deployed, and are not set now: {first_few(lost)}",
+            Remedy(
+                action="Give them in the settings of the follow; an empty value will do.",
+                cli="follow the repository again with --env-file .env, or with -e NAME= for an empty value",
+            ),
+        )
+
+
+def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[ChangeSetBuilder], object]) -> bool:
+    """Say whether an attempt would only try again what has failed, as after a commit that changes the README."""
+    follow = calling_follow(view)
+    stack = None if follow is None or follow.attempt.is_retry else view.named(STACK, name_of(follow))
+    if stack is None or not stack.history or stack.history[0].outcome != FAILED:
+        return False
+    trial = ChangeSetBuilder(now=changes.now)
+    deploy(trial)
+    failed, new = stack.history[0], (_written_stack(trial) or stack).history[0]
+    return request_of(new) == request_of(failed) and new.data_ids == failed.data_ids
+
+
+def _written_stack(changes: ChangeSetBuilder) -> Stack | None:
+    return next((change.object.stack for change in changes.change_set.changes if change.kind == STACK.number), None)
 
 
 def record_attempt(view: View, changes: ChangeSetBuilder) -> None:
@@ -52,8 +90,7 @@ def record_attempt(view: View, changes: ChangeSetBuilder) -> None:
         return
     if follow.attempt.outcome != attempts.RUNNING:
         raise RefusedError(f"Attempt {follow.attempt.number} of the follow of {name_of(follow)} has deployed already.")
-    written = (change.object.stack for change in changes.change_set.changes if change.kind == STACK.number)
-    stack = next(written, None) or view.named(STACK, name_of(follow))
+    stack = _written_stack(changes) or view.named(STACK, name_of(follow))
     revision = stack.history[0].number if stack is not None and stack.history else 0
     changes.follow(attempts.deployed(follow, revision, changes.now))
 
@@ -76,8 +113,9 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     if not view.stack_follows or who is None or who.attempt is not None:
         return
     decided, started = _decisions(view, changes)
+    edited = set(_edited_stacks(view, changes))
     warnings = []
-    for stack in sorted({*decided, *started, changes.deployed_stack}):
+    for stack in sorted({*decided, *started, *edited, changes.deployed_stack}):
         follow = view.named(STACK_FOLLOW, stack)
         if follow is None:
             continue
@@ -85,10 +123,12 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
             warnings += _suspend(changes, follow, decided[stack])
         elif follow.suspended:
             warnings.append(f"The stack {stack} still does not follow its repository; {resumption(stack).cli}.")
-        elif stack == changes.deployed_stack:
+        elif stack == changes.deployed_stack or stack in edited:
+            if follow.is_requested or follow.fault.is_request_open:  # an earlier sync must not undo this later
+                changes.follow(attempts.voided(follow, f"{_who()} changed the stack.", changes.now))
             warnings.append(
-                f"The stack {stack} follows {follow.spec.url}, so the next commit will overwrite this deploy; "
-                f"'swarm-cli stack unfollow {stack}' prevents that."
+                f"The stack {stack} follows {follow.spec.url}, so the next commit will overwrite this where its file "
+                f"differs; 'swarm-cli stack unfollow {stack}' prevents that."
             )
     if "warnings" in reply.DESCRIPTOR.fields_by_name:
         getattr(reply, "warnings").extend(warnings)  # noqa: B009 - a field that some replies have
@@ -109,11 +149,23 @@ def _decisions(view: View, changes: ChangeSetBuilder) -> tuple[dict[str, str], s
         stack, new = old.spec.annotations.labels.get(STACK_LABEL, ""), change.object.service
         if changes.is_rollback:
             decided.setdefault(stack, f"{_who()} rolled {name_of(old)} back.")
-        elif is_stopped(new.spec) and not is_stopped(old.spec):
+        elif is_switched_off(new.spec) and not is_switched_off(old.spec):
             decided.setdefault(stack, f"{_who()} stopped {name_of(old)}.")
-        elif is_stopped(old.spec) and not is_stopped(new.spec):
+        elif is_switched_off(old.spec) and not is_switched_off(new.spec):
             started.add(stack)
     return decided, started
+
+
+def _edited_stacks(view: View, changes: ChangeSetBuilder) -> Iterator[str]:
+    """Yield the stacks in which the write gives a service another spec. A restart is no such change."""
+    for change in changes.change_set.changes:
+        old = view.services.get(change.id) if change.kind == SERVICE.number and not change.delete else None
+        if old is None or old.spec.task.one_off:
+            continue
+        spec = copy_of(change.object.service.spec)
+        spec.task.force_update = old.spec.task.force_update
+        if spec != old.spec:
+            yield old.spec.annotations.labels.get(STACK_LABEL, "")
 
 
 def _suspend(changes: ChangeSetBuilder, follow: StackFollow, why: str) -> list[str]:

@@ -68,6 +68,7 @@ class StackFollowRpcs(ServicerBase):
             follow = StackFollow(id=new_id())
             if known is not None:
                 follow = attempts.voided(known, "The settings were changed.", changes.now)
+            follow.has_deployed = False
             follow.spec.CopyFrom(_completed(request, follow.spec))
             _require_secret(view, follow.spec.secret)
             user = view.named(USER, caller().id) if caller().is_person else None

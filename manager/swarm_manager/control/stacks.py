@@ -84,6 +84,7 @@ from swarm_manager.core.orchestrate.kept_count import within_range
 from swarm_manager.core.orchestrate.missing_images import hold_for_missing_images
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
+from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
@@ -124,7 +125,14 @@ class StackRpcs(PreparingServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             refuse_outdated_plan(snapshot, request)
-            response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
+
+            def run(into: ChangeSetBuilder) -> DeployStackResponse:
+                return Deployment(snapshot, into, prepared.request, survey=prepared.mount_survey).run()
+
+            if follow_checks.repeats_failure(snapshot, changes, run):
+                response = DeployStackResponse(notes=["The same deploy has failed before, so it is not tried again."])
+            else:
+                response = run(changes)
             hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
@@ -270,6 +278,8 @@ class Deployment:
             del stack.history[:]
             used_bytes = changes.change_set.ByteSize() + stack.ByteSize()
             stack.history.extend(stack_history.trimmed([revision, *earlier], used_bytes))
+        elif stack.history and stack.history[0].outcome == FAILED and self._tries_again():
+            stack.history[0].outcome = UNFINISHED  # the verdict on the first try no longer holds
         if known is None:
             changes.create(stack)
         elif stack != known:
@@ -281,6 +291,11 @@ class Deployment:
         # The audit log names only the first objects of a large change.
         changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
         return stack.id
+
+    def _tries_again(self) -> bool:
+        """Say whether a follow's attempt replaces tasks without changing a spec."""
+        is_recreating = any(change.action == StackChange.ACTION_RECREATED for change in self._summary)
+        return is_recreating and follow_checks.calling_follow(self._before) is not None
 
     def _service_specs(self) -> list[ServiceSpec]:
         request = self._request

@@ -132,7 +132,7 @@ class Clone:
         commit, _, subject = described.decode(errors="replace").partition(" ")
         return commit, _one_line(subject)[:_MAX_SUBJECT_LENGTH]
 
-    async def check_out(self, commit: str, warn: Callable[[str], None]) -> None:
+    async def check_out(self, commit: str, warn: Callable[[str], object]) -> None:
         """Write the files of the fetched commit, if they are within the limits."""
         listing = await self._local("ls-tree", "-r", "-t", "-z", "--format=%(objecttype) %(objectsize) %(path)", commit)
         if listing.count(b"\0") > defaults.MAX_CLONE_FILES:

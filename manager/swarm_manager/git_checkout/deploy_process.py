@@ -47,7 +47,7 @@ def main() -> None:
         project = _load(job, files, chosen, is_folder=is_folder)
         result = {"is_changed": _deploy(job, project, files)}
     except (CheckoutError, ComposeError, ClientError) as error:
-        result = {"error": files.as_written(str(error)), "is_outage": _is_outage(error)}
+        result = {"error": files.as_written(_explained(error)), "is_outage": _is_outage(error)}
     except MemoryError:
         text = f"The project needs more than {defaults.GIT_MEMORY_BYTES // 2**20} MiB to load; make it smaller."
         result = {"error": text, "is_outage": False}
@@ -105,6 +105,8 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
     for note in notes:
         if is_news(note, job.stack, response.changes):
             log(f"Note: {note}")
+    if response.previous_folder:
+        log(f"Warning: The stack {job.stack} was last deployed from {response.previous_folder}.")
     for warning in response.warnings:
         log(f"Warning: {warning}")
     changes = [change for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
@@ -116,6 +118,14 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
     if not changes:
         log("Nothing has changed.")
     return bool(changes)
+
+
+def _explained(error: Exception) -> str:
+    """Add to the advice of an option that a follow never has one."""
+    detail = error.detail if isinstance(error, ClientError) else None
+    if detail is None or not detail.remedy.field:
+        return str(error)
+    return f"{error} A follow never uses that option: deploy this commit once with it by 'up' in a checkout."
 
 
 def _is_outage(error: Exception) -> bool:

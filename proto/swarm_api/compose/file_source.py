@@ -61,7 +61,7 @@ class DiskFiles(FileSource):
     """The files and the environment of this process; `-` is its standard input."""
 
     is_complete = True
-    environ = os.environ
+    environ: Mapping[str, str] = os.environ
 
     def working_folder(self) -> Path:
         return Path.cwd()

@@ -73,7 +73,10 @@ def with_head(follow: StackFollow, branch: str, commit: str, now: Timestamp, ear
     changed.ClearField("fault")
     if is_due(follow, commit):
         last = follow.attempt
-        attempt = FollowAttempt(number=last.number + 1, branch=branch, commit=commit, started_at=now)
+        attempt = FollowAttempt(number=last.number + 1, branch=branch, commit=commit, outcome=RUNNING, started_at=now)
+        is_asked = follow.is_requested or follow.fault.is_request_open
+        is_repeated = last.is_retry and last.outcome in (INTERRUPTED, RUNNING)
+        attempt.is_retry = last.commit == commit and (is_asked or is_repeated)
         attempt.earlier_failure = earlier_failure
         if last.outcome in (INTERRUPTED, RUNNING):
             attempt.interruptions = last.interruptions + (last.outcome == INTERRUPTED)
@@ -111,6 +114,7 @@ def deployed(follow: StackFollow, revision: int, now: Timestamp) -> StackFollow:
     changed = copy_of(follow)
     _end(changed.attempt, DEPLOYED, "", now)
     changed.attempt.revision = revision
+    changed.has_deployed = True
     return changed
 
 

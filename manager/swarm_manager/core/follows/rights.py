@@ -8,6 +8,8 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
 from swarm_manager.core.state.snapshot import View
 
+_SET_UP_AGAIN = "A user who may has to follow the repository again."
+
 
 def rights_of(view: View, follow: StackFollow) -> Grants:
     """Return the present rights of the follow's user. A later user of the same name is another one."""
@@ -22,11 +24,11 @@ def why_not_allowed(view: View, follow: StackFollow) -> str | None:
     allowed, stack, secret = rights_of(view, follow), name_of(follow), follow.spec.secret
     who = f"The user {follow.set_up_by}, who set it up,"
     if not allowed.may("update", STACK.noun, stack):
-        return f"{who} was removed or may not update the stack {stack} any more."
+        return f"{who} was removed or may not update the stack {stack} any more. {_SET_UP_AGAIN}"
     if not secret:
         return None
     if not all(allowed.may(need.verb, need.kind, need.name) for need in needs_to_use(view, secret)):
-        return f"{who} may not use the secret {secret} any more."
+        return f"{who} may not use the secret {secret} any more. {_SET_UP_AGAIN}"
     if view.named(SECRET, secret) is None:
         return f"The secret {secret} does not exist any more."
     return None

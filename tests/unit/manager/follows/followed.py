@@ -56,6 +56,7 @@ class Followed:
         self.door = door_to(handlers_of(self.store, Sessions(lambda: 0.0), Reports(self.store)))
         self.follower = BranchFollower(self.store, self._serve, self)
         self.head = "1"
+        self.request_of = deploy_of
         self.broken: set[str] = set()  # commits that cannot be built
         self.read_error: CheckoutError | None = None
         self.fetch_error: Exception | None = None
@@ -135,7 +136,7 @@ class Followed:
             self.on_process(self._callers[socket], commit)
             await self.pause("built")
             try:
-                await self.call("DeployStack", deploy_of(commit, stack), self._callers[socket])
+                await self.call("DeployStack", self.request_of(commit, stack), self._callers[socket])
             except StatusError as error:
                 raise CheckoutError(str(error), is_outage=error.code.name == "UNAVAILABLE") from None
             await self.pause("deployed")

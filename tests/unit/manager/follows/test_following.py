@@ -175,15 +175,53 @@ async def test_an_interrupted_attempt_is_repeated_ever_more_slowly(shop, error):
     assert pause_s(shop.follow) == POLL_S
 
 
-async def _stop_by_update(shop):
+async def test_a_sync_that_failed_does_not_undo_a_later_deploy_by_hand(shop):
+    shop.read_error = CheckoutError("No route.", is_outage=True)
+    await shop.sync()
+    await shop.poll()
+    await shop.call("DeployStack", deploy_of("hotfix"))
+    shop.read_error = None
+    await shop.poll()
+    assert shop.version == "hotfix"
+
+
+async def test_a_follow_does_not_drop_the_variables_of_an_earlier_deploy():
+    shop = Followed()
+    await shop.call("DeployStack", deploy_of("0", source="${PASSWORD}", used_variables={"values": {"PASSWORD": "x"}}))
+    shop.request_of = lambda commit, stack: deploy_of(commit, stack, used_variables={"unset": ["PASSWORD"]})
+    await shop.set_up()
+    await shop.poll()
+    assert shop.version == "0"
+    assert "not set now: PASSWORD" in (await shop.status()).reason
+
+
+async def test_only_a_person_has_a_failed_deploy_repeated(shop):
+    shop.request_of = lambda _, stack: deploy_of("bad", stack)
+    shop.head = "2"
+    await shop.poll()
+    judge(shop, StackRevision.OUTCOME_FAILED)
     service = copy_of(shop.store.snapshot.named(SERVICE, "shop_web"))
-    service.spec.replicated.replicas, service.spec.replicated.stopped_replicas = 0, 1
+    service.spec.task.container.image = "web:1"  # as an automatic rollback does
+    shop.store.put(service)
+    shop.head = "a change of the README"
+    await shop.poll()
+    assert shop.version == "1"
+    assert (await shop.status()).state == FollowStatus.STATE_FAILED
+    await shop.sync()
+    await shop.poll()
+    assert shop.version == "bad"
+
+
+async def _stop_by_update(shop, kept=1):
+    service = copy_of(shop.store.snapshot.named(SERVICE, "shop_web"))
+    service.spec.replicated.replicas, service.spec.replicated.stopped_replicas = 0, kept
     return await shop.call("UpdateService", api.UpdateServiceRequest(id="shop_web", spec=service.spec))
 
 
 DECISIONS = {
     "stop": Followed.stop,
     "stop by an update": _stop_by_update,
+    "scale to 0": partial(_stop_by_update, kept=0),
     "stack rollback": lambda shop: shop.call("RollbackStack", api.RollbackStackRequest(id="shop", revision=1)),
     "rollback to what runs": lambda shop: shop.call("RollbackStack", api.RollbackStackRequest(id="shop", revision=2)),
     "service rollback": lambda shop: shop.call("UpdateService", api.UpdateServiceRequest(id="shop_web", rollback=True)),
@@ -217,7 +255,7 @@ async def test_a_dry_run_and_a_scale_suspend_nothing_and_a_manual_deploy_warns(s
     targets = [{"service": "shop_web", "replicas": 3}]
     await shop.call("ChangeServices", api.ChangeServicesRequest(action="ACTION_SCALE", targets=targets))
     reply = await shop.call("DeployStack", deploy_of("by-hand"))
-    assert "the next commit will overwrite this deploy" in " ".join(reply.warnings)
+    assert "the next commit will overwrite this" in " ".join(reply.warnings)
     await shop.poll()
     assert shop.version == "by-hand"
     assert shop.follow.suspended == ""
