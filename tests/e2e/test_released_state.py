@@ -32,6 +32,8 @@ MOVING = (
     "backups ls *.verdict.*",
     "volume ls: *.state was 'present' and is 'missing'",
 )
+#: Up to 0.4, the manager that answered said of itself that it could not be reached.
+_WRONG_IN_ALL = "info: .managers.N.unreachable_since is str"
 
 
 @pytest.fixture
@@ -59,7 +61,7 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm)
     gone = []
     for release in releases_with("surface.txt"):
         printed = set().union(*(shape(document, f"{line}: ") for line, document in listings_of(release).items()))
-        accepted = exceptions(RECORDS / release / "output-exceptions.txt")
+        accepted = [*exceptions(RECORDS / release / "output-exceptions.txt"), _WRONG_IN_ALL]
         gone += [f"only in {release}: {line}" for line in unexcused(sorted(printed - present), accepted)]
     assert not gone, "\n".join(gone)
 
