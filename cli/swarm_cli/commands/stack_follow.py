@@ -11,7 +11,7 @@ from swarm_api.client.errors import NotConvergedError, NotFoundError
 from swarm_api.compose.variables import read_env_file
 from swarm_api.stack_follows_pb2 import FollowStatus
 
-from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
+from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import STACK
@@ -157,5 +157,7 @@ def _wait(name: str, wait: Wait) -> None:
         raise NotConvergedError(f"{status.reason} That goes on; 'swarm-cli stack follow {name}' shows how it ends.")
     if status.state != FollowStatus.STATE_CURRENT:
         raise CliError(f"{status.reason} To go on, {status.remedy.cli}.")
+    # A revision that has succeeded says nothing of a service that has broken since.
+    wait_for(session, [service.id for service in session.client.services.of_stack(name)], wait)
     if not is_quiet:
         echo(status.reason)

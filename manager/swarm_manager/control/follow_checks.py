@@ -9,12 +9,14 @@ from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Stack
+from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.status import resumption
 from swarm_manager.core.orchestrate.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.stack_outcome import FAILED, request_of
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
@@ -77,6 +79,14 @@ def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[Cha
     deploy(trial)
     failed, new = stack.history[0], (_written_stack(trial) or stack).history[0]
     return request_of(new) == request_of(failed) and new.data_ids == failed.data_ids
+
+
+def warnings_of_orphans(view: View, request: DeployStackRequest) -> Iterator[str]:
+    """Name to an attempt the services that its commit lacks, since no person sees them in `ps` after it."""
+    if calling_follow(view) is not None:
+        for orphan in orphans_of(request, members_of(view, SERVICE, request.name)):
+            name = name_of(orphan)
+            yield f"{name} is not in this commit, and keeps running; 'swarm-cli service rm {name}' removes it."
 
 
 def _written_stack(changes: ChangeSetBuilder) -> Stack | None:

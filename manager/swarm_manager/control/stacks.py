@@ -135,6 +135,7 @@ class StackRpcs(PreparingServicer):
                 response = run(changes)
             hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
+            response.warnings.extend(follow_checks.warnings_of_orphans(snapshot, prepared.request))
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             follow_checks.record_attempt(snapshot, changes)

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -10,10 +11,14 @@ from swarm_api.compose.convert_build import Build
 from swarm_api.compose.file_source import DiskFiles, Listing
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
+from swarm_api.files.bounded_file import within_limit
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import needs_docker
 
 from swarm_manager.git_checkout.remote import CheckoutError
+
+_PLAIN_VALUE = re.compile(r"[^\s'\"$#]*")
+_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\r": "\\r", "\n": "\\n"})
 
 
 class CloneFiles(DiskFiles):
@@ -25,6 +30,9 @@ class CloneFiles(DiskFiles):
         self._folder = folder
         self._outside: set[str] = set()  # what the loader has looked for as a file of the project
         self.environ = {"PWD": ".", **variables}  # without it, `${PWD}/data` would be `/data` of the nodes
+        # A `.env` is seldom committed, so the variables stand in for it, also under `env_file`.
+        has_own = os.path.lexists(folder / ".env")
+        self._stand_ins = {folder / ".env": _env_file(variables)} if variables and not has_own else {}
 
     def contains(self, path: str | Path) -> bool:
         """Say whether a path leads to a place in the clone."""
@@ -47,23 +55,28 @@ class CloneFiles(DiskFiles):
         return path
 
     def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        if (stand_in := self._stand_in(path)) is not None:
+            return within_limit(stand_in, limit_bytes)
         return super().read(self._inside(path), limit_bytes)
 
     def exists(self, path: str | Path) -> bool:
         """What is outside counts as present, so that it is refused and not taken for a new folder for data."""
         if self.contains(path):
-            return super().exists(self._folder / path)
+            return self._stand_in(path) is not None or super().exists(self._folder / path)
         self._outside.add(str(path))
         return True
 
     def is_file(self, path: str | Path) -> bool:
+        if self._stand_in(path) is not None:
+            return True
         return self.contains(path) and super().is_file(self._folder / path)
 
     def size(self, path: Path) -> int:
-        return super().size(self._inside(path))
+        stand_in = self._stand_in(path)
+        return super().size(self._inside(path)) if stand_in is None else len(stand_in)
 
     def mode(self, path: Path) -> int:
-        return super().mode(self._inside(path))
+        return super().mode(self._inside(path)) if self._stand_in(path) is None else 0o644
 
     def owner(self, path: Path) -> tuple[int, int]:  # noqa: ARG002 - git records none, and ours differs in each clone
         return 0, 0
@@ -74,10 +87,22 @@ class CloneFiles(DiskFiles):
         else:
             self._outside.add(str(folder))
 
+    def _stand_in(self, path: str | Path) -> bytes | None:
+        return self._stand_ins.get(Path(os.path.normpath(self._folder / path)))
+
     def _inside(self, path: str | Path) -> Path:
         if not self.contains(path):
             raise OSError(errno.EACCES, "it leads out of the repository")
         return self._folder / path
+
+
+def _env_file(variables: Mapping[str, str]) -> bytes:
+    """Write the variables so that the loader reads the same values. Plain ones get no quotes, for `format: raw`."""
+    lines = (
+        f"{name}={value}" if _PLAIN_VALUE.fullmatch(value) else f'{name}="{value.translate(_ESCAPES)}"'
+        for name, value in sorted(variables.items())
+    )
+    return "".join(f"{line}\n" for line in lines).encode()
 
 
 def check_builds(project: Project, stack: str, files: CloneFiles) -> None:

@@ -149,3 +149,11 @@ async def test_a_real_attempt_is_confined(server, readable_by_all, text, path, r
         await attempt.run(over_https(server), path)
     assert not raised.value.is_outage
     assert attempt.requests == []
+
+
+@pytest.mark.parametrize("value", ["plain", "", "a b #c", "pa$$w${ord}", "'single'", 'line\r\n"two" \\n\\', "ü\\x"])
+def test_the_variables_stand_in_for_an_env_file_that_is_not_committed(tmp_path, value):
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, env_file: .env}}")
+    project = load([], name="shop", files=CloneFiles(tmp_path, tmp_path, {"PASSWORD": value}))
+    (service,) = convert(project, "shop").request.services
+    assert list(service.task.container.env) == [f"PASSWORD={value}"]
