@@ -168,6 +168,8 @@ function linksOf(problem: Problem): [string, string][] {
     if (service?.stack) links.push(["Stack logs", path("stacks", service.stack, "logs")]);
   }
   if (service) links.push(["Service", path("services", service.name)]);
+  const followed = problem.kind.startsWith("follow_") && problem.remedy?.target;
+  if (followed) links.push(["Stack", path("stacks", followed)]);
   if (node) links.push(["Node", path("nodes", node.name)]);
   return links;
 }

@@ -2,11 +2,14 @@ import "./deploy.css";
 import { equals } from "@bufbuild/protobuf";
 import { Control, type GetStackSourceResponse, GetStackSourceResponseSchema } from "@proto/control_pb";
 import { ObjectKind } from "@proto/objects_pb";
+import { StackFollows } from "@proto/stack_follows_pb";
 import type { FileRemark } from "@proto/types_pb";
+import { GitBranch } from "lucide-preact";
 import { useEffect, useState } from "preact/hooks";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { path, queryParameter } from "@/app/router";
+import { FollowDialog } from "@/follow/FollowDialog";
 import { ActionDialog, Checkbox, DialogButton, Empty, errorText, Loaded, Notice, Page, TextField, toast } from "@/ui";
 import { servicesByStack } from "../stacks/members";
 import { EditButton } from "./DeployButton";
@@ -32,7 +35,11 @@ export function DeployPage() {
     );
   if (!stack)
     return (
-      <Page title="Deploy" summary="A compose file, with its .env and the other files that it names">
+      <Page
+        title="Deploy"
+        summary="A compose file, with its .env and the other files that it names"
+        actions={<FollowButton />}
+      >
         <Workbench stack="" />
       </Page>
     );
@@ -47,6 +54,15 @@ export function DeployPage() {
     >
       <Loaded reading={source}>{(deployed) => <Workbench key={stack} stack={stack} deployed={deployed} />}</Loaded>
     </Page>
+  );
+}
+
+function FollowButton() {
+  if (!may(StackFollows.method.followStack)) return null;
+  return (
+    <DialogButton label="Follow a repository" icon={GitBranch}>
+      {(close) => <FollowDialog onClose={close} />}
+    </DialogButton>
   );
 }
 

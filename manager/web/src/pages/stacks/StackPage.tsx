@@ -6,6 +6,8 @@ import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { path } from "@/app/router";
 import type { PageProps } from "@/app/routes";
+import { FollowCard } from "@/follow/FollowCard";
+import { useFollows } from "@/follow/follows";
 import { LogView } from "@/logs/LogView";
 import {
   Ago,
@@ -39,11 +41,17 @@ export function StackPage({ name, tab }: PageProps) {
   const reading = useQuery(Control.method.listStacks, { filter: { names: [name] }, stale: true }, [ObjectKind.STACK]);
   const stack = reading.data?.stacks[0]?.stack;
   const rows = servicesByStack.value.get(name) ?? [];
+  const follow = useFollows().get(name);
+  const followCard = follow && <FollowCard name={name} listed={follow} />;
   if (!stack) {
     return (
       <Page title={name} parents={PARENTS}>
         <Loaded reading={reading}>
-          {() => <Empty title="There is no such stack">It may have been removed, or your roles do not show it.</Empty>}
+          {() =>
+            followCard ?? (
+              <Empty title="There is no such stack">It may have been removed, or your roles do not show it.</Empty>
+            )
+          }
         </Loaded>
       </Page>
     );
@@ -91,6 +99,7 @@ export function StackPage({ name, tab }: PageProps) {
           ["file", "File"],
         ]}
       />
+      {!tab && followCard}
       <View name={name} tab={tab} stack={stack} rows={rows} />
     </Page>
   );

@@ -3,6 +3,7 @@ import { ObjectKind } from "@proto/objects_pb";
 import { useQuery } from "@/api/hooks";
 import { may, services } from "@/api/overview";
 import { path } from "@/app/router";
+import { Commit, FollowState, useFollows } from "@/follow/follows";
 import { Ago, Button, Empty, Judged, Loaded, Page, ProblemList, Table } from "@/ui";
 import { DeployButton, EditButton } from "../deploy/DeployButton";
 import { Ports } from "../services/Ports";
@@ -20,10 +21,20 @@ export function StacksPage() {
 }
 
 function StackTable({ stacks }: { stacks: StackSummary[] }) {
-  const rows = stacks.map(({ stack }) => {
-    const name = stack?.annotations?.name ?? "";
+  const follows = useFollows();
+  const deployed = new Map(stacks.map(({ stack }) => [stack?.annotations?.name ?? "", stack]));
+  // A stack whose first commit is not deployed yet has only its follow.
+  const names = [...new Set([...deployed.keys(), ...follows.keys()])];
+  const rows = names.map((name) => {
+    const stack = deployed.get(name);
     const members = servicesByStack.value.get(name) ?? [];
-    return { name, members, judgement: worstOf(members), deployedAt: stack?.meta?.updatedAt };
+    return {
+      name,
+      members,
+      judgement: worstOf(members),
+      deployedAt: stack?.meta?.updatedAt,
+      follow: follows.get(name),
+    };
   });
   return (
     <Table
@@ -46,6 +57,17 @@ function StackTable({ stacks }: { stacks: StackSummary[] }) {
         { title: "Services", value: (row) => row.members.length },
         { title: "Tasks", value: (row) => runningOf(row.members) },
         { title: "Ports", cell: (row) => <Ports services={row.members} /> },
+        follows.size > 0 && {
+          title: "Commit",
+          value: (row) => row.follow?.follow?.attempt?.commit ?? "",
+          cell: ({ follow }) =>
+            follow && (
+              <div class="row">
+                <FollowState status={follow} />
+                <Commit attempt={follow.follow?.attempt} />
+              </div>
+            ),
+        },
         {
           title: "Deployed",
           value: (row) => Number(row.deployedAt?.seconds),
@@ -54,16 +76,17 @@ function StackTable({ stacks }: { stacks: StackSummary[] }) {
         {
           title: "Actions",
           kind: "actions",
-          cell: ({ name }) => (
-            <>
-              <EditButton stack={name} small />
-              {may({ name: "ReadLogs" }, name) && (
-                <Button small href={path("stacks", name, "logs")}>
-                  Logs
-                </Button>
-              )}
-            </>
-          ),
+          cell: ({ name }) =>
+            deployed.has(name) && (
+              <>
+                <EditButton stack={name} small />
+                {may({ name: "ReadLogs" }, name) && (
+                  <Button small href={path("stacks", name, "logs")}>
+                    Logs
+                  </Button>
+                )}
+              </>
+            ),
         },
       ]}
     />
