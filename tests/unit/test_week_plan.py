@@ -4,7 +4,7 @@ import inspect
 
 import pytest
 
-from tests.e2e.week import annex, commands, faults, plain_releases
+from tests.e2e.week import annex, commands, faults, plain_releases, pushes
 from tests.e2e.week.plan import steps_of
 
 
@@ -12,7 +12,7 @@ from tests.e2e.week.plan import steps_of
 def test_ten_consecutive_seeds_play_every_step(first: int) -> None:
     written = {
         step
-        for module in (annex, commands, faults, plain_releases)
+        for module in (annex, commands, faults, plain_releases, pushes)
         for name, step in inspect.getmembers(module, inspect.isfunction)
         if step.__module__ == module.__name__ and not name.startswith("_")
     }

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from tests.e2e.week import annex, commands, faults, plain_releases
+from tests.e2e.week import annex, commands, faults, plain_releases, pushes
 from tests.e2e.week.play import Step
 
 _CHANGES = (
@@ -40,6 +40,7 @@ _OF_THE_TWIN = (
     plain_releases.break_the_twin_and_mend_it_slowly,
     plain_releases.change_how_the_twin_is_reached,
     plain_releases.release_an_unreachable_twin,
+    pushes.push_to_a_followed_twin,
 )
 #: No order may fail during these.
 UNNOTICED = {*_CHANGES, *_BAD_RELEASES, *_ATTEMPTS, *_WAYS_OUT, *_OF_THE_TWIN, faults.kill_the_leader}
