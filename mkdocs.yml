@@ -34,6 +34,7 @@ nav:
       - use/secrets.md
       - use/placement.md
       - use/updates.md
+      - use/git.md
       - use/autoscaling.md
       - use/jobs.md
       - use/routes.md

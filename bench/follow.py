@@ -108,7 +108,8 @@ class _Run:
                 self._push(version, push)
                 if self._report.failed:
                     break
-        self._report.checks.append(Check("no broken or outdated version answers", not visits["wrong"], str(visits)))
+        seen = f"visits {dict(visits)}"
+        self._report.checks.append(Check("no broken or outdated version answers", not visits["wrong"], seen))
         self._report.figures.append(Figure("from a good push until only it serves", "s", self._good_times_s))
 
     def _push(self, version: int, push: Push) -> None:

@@ -43,7 +43,8 @@ def files(version: int, flaw: str = "", build_s: int = 0) -> dict[str, str]:
     texts["app/shop.py"] = texts["app/shop.py"].replace('VERSION = "1"', f'VERSION = "{version}"')
     texts["app/Dockerfile"] = _DOCKERFILE + (f"RUN sleep {build_s}\n" if build_s else "")
     texts["compose.yaml"] = _compose_file()
-    for name, old, new in _EDITS[flaw] if flaw else ():
+    edits = _EDITS[flaw] if flaw else []
+    for name, old, new in edits:
         texts[name] = texts[name].replace(old, new, 1)
     return texts
 
