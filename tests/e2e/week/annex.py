@@ -1,4 +1,4 @@
-"""The steps for keys that the shop does not need. Each runs annex.yaml next to it, and asks the engines."""
+"""The steps for keys that the shop does not need. Each runs another stack next to it, and asks the engines."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -11,6 +11,8 @@ from tests.e2e.week.premises import DEADLINE_S, Container
 
 _MEMBERS = 3
 _PROJECT = ("-f", Path(__file__).with_suffix(".yaml"))
+_ELASTIC = ("-f", Path(__file__).with_name("elastic.yaml"))
+_MOST_REPLICAS = 3
 
 
 def drain_and_update_with_a_lagging_member(week: Week) -> None:
@@ -60,6 +62,19 @@ def cut_off_the_only_writer(week: Week) -> None:
         switch.set_port(old.host.name, up=True)
         week.judge.check()
         assert _ready(week, "writer") == writers, "the node's return disturbed the new writer"
+
+
+def grow_through_a_failover(week: Week) -> None:
+    def busy() -> set[Container]:
+        return set(week.premises.ready("busy", stack="elastic"))
+
+    week.shop.cli(*_ELASTIC, "up")
+    assert week.premises.swarm.leader().kill("swarm-manager")
+    wait_until(lambda: len(busy()) == _MOST_REPLICAS, "more replicas", DEADLINE_S, period_s=1)
+    grown = busy()
+    week.shop.cli(*_ELASTIC, "up")
+    assert busy() == grown, "a deploy disturbed the replicas"
+    week.shop.cli(*_ELASTIC, "down")
 
 
 @contextmanager

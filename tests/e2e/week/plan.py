@@ -35,6 +35,7 @@ _IN_THE_ANNEX = (
     annex.drain_and_update_with_a_lagging_member,
     annex.lose_a_member_until_it_is_recreated,
     annex.cut_off_the_only_writer,
+    annex.grow_through_a_failover,
 )
 _OF_THE_TWIN = (
     plain_releases.break_the_twin_and_mend_it_slowly,
