@@ -151,13 +151,13 @@ def _wait(name: str, wait: Wait) -> None:
         later = poll(lambda: follows.get(name), wait.timeout_s or None, patient=session.client.connection)
         while status.state in _UNDER_WAY and (newer := next(later, None)) is not None:
             status = newer
+    if status.state == FollowStatus.STATE_CURRENT:  # that says nothing of a service that has broken since its revision
+        wait_for(session, [service.id for service in session.client.services.of_stack(name)], wait)
     if session.format != "table":
         print_document(status, session.format)
     if status.state in _UNDER_WAY:
         raise NotConvergedError(f"{status.reason} That goes on; 'swarm-cli stack follow {name}' shows how it ends.")
     if status.state != FollowStatus.STATE_CURRENT:
         raise CliError(f"{status.reason} To go on, {status.remedy.cli}.")
-    # A revision that has succeeded says nothing of a service that has broken since.
-    wait_for(session, [service.id for service in session.client.services.of_stack(name)], wait)
     if not is_quiet:
         echo(status.reason)

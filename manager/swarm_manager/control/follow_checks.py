@@ -8,8 +8,9 @@ from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Stack
+from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.stack_parts import orphans_of
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
@@ -54,19 +55,29 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
     stack = view.named(STACK, request.name)
     if stack is not None and not follow.has_deployed:
-        _refuse_lost_variables(stack, request)
+        _refuse_lost_variables(view, stack, request)
 
 
-def _refuse_lost_variables(stack: Stack, request: DeployStackRequest) -> None:
+def _refuse_lost_variables(view: View, stack: Stack, request: DeployStackRequest) -> None:
     """A `.env` is seldom committed, and without it a database would get an empty password."""
-    if lost := sorted(name for name in request.used_variables.unset if stack.variables.values.get(name)):
+    lost = {name for name in request.used_variables.unset if stack.variables.values.get(name)}
+    if stack.folder != request.folder:  # a stack does not record what it got from an `env_file`
+        for spec in request.services:
+            deployed = view.named(SERVICE, spec.annotations.name) or Service()
+            lost |= _variable_names(deployed.spec) - _variable_names(spec)
+    if lost:
         raise RefusedError(
-            f"These variables had a value when the stack was last deployed, and are not set now: {first_few(lost)}",
+            f"These variables had a value at the last deploy, and have none now: {first_few(sorted(lost))}",
             Remedy(
-                action="Give them in the settings of the follow; an empty value will do.",
-                cli="follow the repository again with --env-file .env, or with -e NAME= for an empty value",
+                action="Give them in the settings of the follow. If they are meant to go, deploy this commit by hand.",
+                cli="follow the repository again with --env-file .env, or deploy this commit once with 'up' if they "
+                "are meant to go",
             ),
         )
+
+
+def _variable_names(spec: ServiceSpec) -> set[str]:
+    return {variable.partition("=")[0] for variable in spec.task.container.env}
 
 
 def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[ChangeSetBuilder], object]) -> bool:
@@ -77,8 +88,17 @@ def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[Cha
         return False
     trial = ChangeSetBuilder(now=changes.now)
     deploy(trial)
+    written = (change.object.service for change in trial.change_set.changes if change.kind == SERVICE.number)
+    if any(_is_started(view, service) for service in written):
+        return False
     failed, new = stack.history[0], (_written_stack(trial) or stack).history[0]
     return request_of(new) == request_of(failed) and new.data_ids == failed.data_ids
+
+
+def _is_started(view: View, service: Service) -> bool:
+    """Say whether a write brings back a service that a person had stopped or removed."""
+    old = view.services.get(service.id)
+    return (old is None or is_switched_off(old.spec)) and not is_switched_off(service.spec)
 
 
 def warnings_of_orphans(view: View, request: DeployStackRequest) -> Iterator[str]:

@@ -4,6 +4,7 @@ import errno
 import os
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from swarm_api.compose.convert import convert
@@ -11,7 +12,8 @@ from swarm_api.compose.convert_build import Build
 from swarm_api.compose.file_source import DiskFiles, Listing
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
-from swarm_api.files.bounded_file import within_limit
+from swarm_api.files.bounded_file import ENV_FILE_BYTES, within_limit
+from swarm_api.files.user_text import decode
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import needs_docker
 
@@ -30,9 +32,16 @@ class CloneFiles(DiskFiles):
         self._folder = folder
         self._outside: set[str] = set()  # what the loader has looked for as a file of the project
         self.environ = {"PWD": ".", **variables}  # without it, `${PWD}/data` would be `/data` of the nodes
-        # A `.env` is seldom committed, so the variables stand in for it, also under `env_file`.
-        has_own = os.path.lexists(folder / ".env")
-        self._stand_ins = {folder / ".env": _env_file(variables)} if variables and not has_own else {}
+        # A `.env` is seldom committed, or only with placeholders. So the variables complete it, also under `env_file`.
+        self._stand_ins: dict[Path, bytes] = {}
+        if variables:
+            with suppress(OSError):  # the loader reports a file that cannot be read
+                self._stand_ins[folder / ".env"] = self._committed_env() + _env_file(variables)
+
+    def _committed_env(self) -> bytes:
+        if not self.exists(".env"):
+            return b""
+        return decode(self.read(".env", ENV_FILE_BYTES)).encode(errors="surrogateescape") + b"\n"
 
     def contains(self, path: str | Path) -> bool:
         """Say whether a path leads to a place in the clone."""

@@ -97,6 +97,8 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
         else:
             log(str(event))
 
+    if defaulted := sorted({use.name for use in project.uses if use.value is None} - project.unset):
+        log(f"Warning: These variables are not set, so their defaults are used: {', '.join(defaulted)}.")
     check_builds(project, job.stack, files)
     with Client(Access((Endpoint(f"unix:{job.socket}"),)), budget_s=_CALL_BUDGET_S) as client:
         response = deploy(

@@ -157,3 +157,20 @@ def test_the_variables_stand_in_for_an_env_file_that_is_not_committed(tmp_path, 
     project = load([], name="shop", files=CloneFiles(tmp_path, tmp_path, {"PASSWORD": value}))
     (service,) = convert(project, "shop").request.services
     assert list(service.task.container.env) == [f"PASSWORD={value}"]
+
+
+def test_the_variables_override_a_committed_env_file(tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, env_file: .env}}")
+    (tmp_path / ".env").write_text("MODE=prod\nPASSWORD=changeme")
+    project = load([], name="shop", files=CloneFiles(tmp_path, tmp_path, {"PASSWORD": "secret"}))
+    (service,) = convert(project, "shop").request.services
+    assert sorted(service.task.container.env) == ["MODE=prod", "PASSWORD=secret"]
+
+
+def test_the_variables_do_not_open_an_env_file_that_leads_out(tmp_path):
+    clone = tmp_path / "clone"
+    clone.mkdir()
+    (tmp_path / "canary.env").write_text("CANARY=sings")
+    (clone / ".env").symlink_to("../canary.env")
+    with pytest.raises(OSError, match="leads out"):
+        CloneFiles(clone, clone, {"PASSWORD": "secret"}).read(".env", 1000)

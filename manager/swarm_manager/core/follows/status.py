@@ -1,12 +1,13 @@
 """How a follow is doing, for people."""
 
 from swarm_api.follow_state_pb2 import StackFollow
-from swarm_api.kinds import STACK, name_of, redacted
+from swarm_api.kinds import SERVICE, STACK, name_of, redacted
 from swarm_api.objects_pb2 import StackRevision
 from swarm_api.stack_follows_pb2 import FollowStatus
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
+from swarm_manager.core.orchestrate.stack_outcome import SUCCEEDED, request_of
 from swarm_manager.core.state.snapshot import View
 
 _Judgement = tuple[FollowStatus.State.ValueType, str]
@@ -31,11 +32,18 @@ def failure_of(view: View, follow: StackFollow) -> str:
 
 
 def revision_of(view: View, follow: StackFollow) -> StackRevision | None:
-    """Return the revision that the last attempt has left, unless a person has deployed another since."""
+    """Return the revision that the last attempt has left, unless a person has deployed or removed services since."""
     stack = view.named(STACK, name_of(follow))
     if stack is None or not stack.history or stack.history[0].number != follow.attempt.revision:
         return None
-    return stack.history[0]
+    latest = stack.history[0]
+    if latest.outcome != SUCCEEDED and _lacks_a_service(view, latest):  # it can never succeed
+        return None
+    return latest
+
+
+def _lacks_a_service(view: View, revision: StackRevision) -> bool:
+    return any(view.named(SERVICE, spec.annotations.name) is None for spec in request_of(revision).services)
 
 
 def resumption(stack: str) -> Remedy:
@@ -70,7 +78,7 @@ def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
         return FollowStatus.STATE_DEPLOYING, f"{commit} is being deployed."
     revision = revision_of(view, follow)
     if revision is None:
-        return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has deployed the stack since."
+        return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has changed the stack since."
     if revision.outcome == StackRevision.OUTCOME_FAILED:
         return FollowStatus.STATE_FAILED, f"{commit} was deployed, and its service {revision.failed_service} failed."
     if revision.outcome == StackRevision.OUTCOME_UNFINISHED:

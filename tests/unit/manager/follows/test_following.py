@@ -192,7 +192,34 @@ async def test_a_follow_does_not_drop_the_variables_of_an_earlier_deploy():
     await shop.set_up()
     await shop.poll()
     assert shop.version == "0"
-    assert "not set now: PASSWORD" in (await shop.status()).reason
+    assert "none now: PASSWORD" in (await shop.status()).reason
+
+
+async def test_a_follow_does_not_drop_what_an_env_file_gave_to_an_earlier_deploy():
+    shop = Followed()
+    by_hand = deploy_of("0", folder="/home/ann/shop")
+    by_hand.services[0].task.container.env.append("PASSWORD=x")
+    await shop.call("DeployStack", by_hand)
+    await shop.set_up()
+    await shop.poll()
+    assert shop.version == "0"
+    assert "none now: PASSWORD" in (await shop.status()).reason
+
+
+async def test_a_resumption_starts_the_stack_although_its_commit_has_failed(shop):
+    shop.request_of = lambda _, stack: deploy_of("1", stack)
+    judge(shop, StackRevision.OUTCOME_FAILED)
+    await shop.stop()
+    shop.head = "a change of the README"
+    await shop.sync()
+    await shop.poll()
+    assert shop.store.snapshot.named(SERVICE, "shop_web").spec.replicated.replicas == 1
+
+
+async def test_the_removal_of_a_broken_service_ends_the_wait_for_its_revision(shop):
+    assert (await shop.status()).state == FollowStatus.STATE_UPDATING
+    await shop.call("RemoveService", api.RemoveRequest(id="shop_web"))
+    assert (await shop.status()).state == FollowStatus.STATE_CURRENT
 
 
 async def test_only_a_person_has_a_failed_deploy_repeated(shop):
