@@ -107,7 +107,7 @@ class StackFollow(_message.Message):
     ATTEMPT_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
-    HAS_DEPLOYED_FIELD_NUMBER: _builtins.int
+    MAY_OVERWRITE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user_id: _builtins.str
     """whose present rights the deploys have; empty: those of root"""
@@ -119,8 +119,8 @@ class StackFollow(_message.Message):
     """a person has asked for an attempt that has not begun"""
     generation: _builtins.int
     """raised by each decision of a person; what the leader began before it is void"""
-    has_deployed: _builtins.bool
-    """an attempt has deployed with these settings"""
+    may_overwrite: _builtins.bool
+    """a commit may change what runs: the user has allowed it, or an attempt has deployed"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -146,11 +146,11 @@ class StackFollow(_message.Message):
         attempt: Global___FollowAttempt | None = ...,
         fault: Global___FollowFault | None = ...,
         generation: _builtins.int = ...,
-        has_deployed: _builtins.bool = ...,
+        may_overwrite: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "generation", b"generation", "has_deployed", b"has_deployed", "id", b"id", "is_requested", b"is_requested", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -114,8 +114,13 @@ class FollowStackRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     KEEP_VARIABLES_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    OVERWRITE_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     """a repeated request gets the first answer"""
+    overwrite: _builtins.bool
+    """The first commit may change a stack that was deployed otherwise, and the settings may drop variables. Without this
+    both are refused: a checkout lacks what only the user's machine has, such as a `.env`.
+    """
     @_builtins.property
     def spec(self) -> _follow_state_pb2.FollowSpec:
         """without `host_keys`, those are kept that the follow has for the same URL"""
@@ -130,10 +135,11 @@ class FollowStackRequest(_message.Message):
         spec: _follow_state_pb2.FollowSpec | None = ...,
         keep_variables: _abc.Iterable[_builtins.str] | None = ...,
         request_id: _builtins.str = ...,
+        overwrite: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_variables", b"keep_variables", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_variables", b"keep_variables", "overwrite", b"overwrite", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,6 +33,7 @@ _UNDER_WAY = (FollowStatus.STATE_CHECKING, FollowStatus.STATE_DEPLOYING, FollowS
 @click.option("--env-file", "env_files", multiple=True, metavar="FILE", help="Read such variables from a file.")
 @click.option("--secret", default="", metavar="SECRET", help="Secret with an ssh private key, a token or user:token.")
 @click.option("--host-key", "host_keys", multiple=True, metavar="LINE", help="The ssh server's line of known_hosts.")
+@click.option("--overwrite", is_flag=True, help="Change a stack that was deployed by hand, or drop variables.")
 @yes_option
 @format_option
 @wait_options
@@ -45,6 +46,7 @@ def follow(
     env_files: tuple[str, ...],
     secret: str,
     host_keys: tuple[str, ...],
+    overwrite: bool,
     yes: bool,
     detach: bool,
     quiet: bool,
@@ -59,7 +61,7 @@ def follow(
     The command waits until the services of the first commit run.
     """
     if url is None:
-        if any((branch, path, env, env_files, secret, host_keys)):
+        if any((branch, path, env, env_files, secret, host_keys, overwrite)):
             raise InputError(
                 f"Settings are replaced as a whole; give the URL too: 'swarm-cli stack follow {name} URL'."
             )
@@ -68,7 +70,7 @@ def follow(
     variables = _variables(env_files, env)
     pinned = "\n".join(host_keys) or _confirmed_host_keys(name, url, yes=yes)
     warnings = current().client.follows.follow(
-        name, url, branch=branch, path=path, variables=variables, secret=secret, host_keys=pinned
+        name, url, branch=branch, path=path, variables=variables, secret=secret, host_keys=pinned, overwrite=overwrite
     )
     for warning in warnings:
         warn(warning)

@@ -1,16 +1,15 @@
 """Where writes meet stacks that follow a repository: the fence of an attempt, and people's decisions."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from google.protobuf.message import Message
-from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.stack_parts import orphans_of
-from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
@@ -53,31 +52,26 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
     if consents or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
-    stack = view.named(STACK, request.name)
-    if stack is not None and not follow.has_deployed:
-        _refuse_lost_variables(view, stack, request)
 
 
-def _refuse_lost_variables(view: View, stack: Stack, request: DeployStackRequest) -> None:
-    """A `.env` is seldom committed, and without it a database would get an empty password."""
-    lost = {name for name in request.used_variables.unset if stack.variables.values.get(name)}
-    if stack.folder != request.folder:  # a stack does not record what it got from an `env_file`
-        for spec in request.services:
-            deployed = view.named(SERVICE, spec.annotations.name) or Service()
-            lost |= _variable_names(deployed.spec) - _variable_names(spec)
-    if lost:
+def refuse_takeover(view: View, changes: Iterable[StackChange]) -> None:
+    """Refuse the first attempt of a follow to change what a person has deployed, unless that is allowed.
+
+    A checkout lacks what git ignores. Without its `.env`, a database would get an empty password or a placeholder.
+    """
+    follow = calling_follow(view)
+    if follow is None or follow.may_overwrite:
+        return
+    updated = (change for change in changes if change.action == StackChange.ACTION_UPDATED)
+    if names := [f"{change.name} ({change.changed})" if change.changed else change.name for change in updated]:
         raise RefusedError(
-            f"These variables had a value at the last deploy, and have none now: {first_few(sorted(lost))}",
+            f"The commit differs from what was deployed by hand, in {first_few(names)}; it may lack a .env or other "
+            "files that git ignores",
             Remedy(
-                action="Give them in the settings of the follow. If they are meant to go, deploy this commit by hand.",
-                cli="follow the repository again with --env-file .env, or deploy this commit once with 'up' if they "
-                "are meant to go",
+                action="Give the variables in the settings of the follow, or allow it to overwrite the stack.",
+                cli="follow the repository again with --env-file .env, or with --overwrite if the commit is right",
             ),
         )
-
-
-def _variable_names(spec: ServiceSpec) -> set[str]:
-    return {variable.partition("=")[0] for variable in spec.task.container.env}
 
 
 def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[ChangeSetBuilder], object]) -> bool:

@@ -38,6 +38,7 @@ from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
+from swarm_manager.store.lookup import first_few
 
 #: Returns the number and the log of the attempt whose process this manager runs for the follow with this id.
 RunningAttempt = Callable[[str], FollowAttempt | None]
@@ -68,7 +69,8 @@ class StackFollowRpcs(ServicerBase):
             follow = StackFollow(id=new_id())
             if known is not None:
                 follow = attempts.voided(known, "The settings were changed.", changes.now)
-            follow.has_deployed = False
+            follow.may_overwrite |= request.overwrite
+            _refuse_dropped_variables(request, follow.spec)
             follow.spec.CopyFrom(_completed(request, follow.spec))
             _require_secret(view, follow.spec.secret)
             user = view.named(USER, caller().id) if caller().is_person else None
@@ -151,6 +153,20 @@ def _find(view: View, name: str) -> StackFollow:
             ),
         )
     return follow
+
+
+def _refuse_dropped_variables(request: FollowStackRequest, earlier: FollowSpec) -> None:
+    dropped = sorted(set(earlier.variables).difference(request.spec.variables, request.keep_variables))
+    if dropped and not request.overwrite:
+        raise RefusedError(
+            f"The new settings lack variables that the follow has: {first_few(dropped)}",
+            Remedy(
+                action="Give them again, or allow it to overwrite the stack.",
+                cli="give them again, or drop them with --overwrite",
+                rpc="FollowStack",
+                field="overwrite",
+            ),
+        )
 
 
 def _completed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:

@@ -133,6 +133,7 @@ class StackRpcs(PreparingServicer):
                 response = DeployStackResponse(notes=["The same deploy has failed before, so it is not tried again."])
             else:
                 response = run(changes)
+            follow_checks.refuse_takeover(snapshot, response.changes)
             hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.warnings.extend(follow_checks.warnings_of_orphans(snapshot, prepared.request))

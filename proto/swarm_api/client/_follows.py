@@ -38,6 +38,7 @@ class Follows:
         variables: Mapping[str, str] | None = None,
         secret: str = "",
         host_keys: str = "",
+        overwrite: bool = False,
     ) -> Sequence[str]:
         """Have a stack follow a repository, or replace its settings. Return the warnings, without waiting."""
         spec = FollowSpec(
@@ -49,7 +50,7 @@ class Follows:
             secret=secret,
             host_keys=host_keys,
         )
-        request = FollowStackRequest(spec=spec, request_id=new_id())
+        request = FollowStackRequest(spec=spec, overwrite=overwrite, request_id=new_id())
         return self._connection.call_on(lambda channel: StackFollowsStub(channel).FollowStack, request).warnings
 
     def sync(self, stack: str, *, resume: bool = False) -> None:

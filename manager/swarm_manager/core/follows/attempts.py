@@ -114,7 +114,7 @@ def deployed(follow: StackFollow, revision: int, now: Timestamp) -> StackFollow:
     changed = copy_of(follow)
     _end(changed.attempt, DEPLOYED, "", now)
     changed.attempt.revision = revision
-    changed.has_deployed = True
+    changed.may_overwrite = True
     return changed
 
 

@@ -37,7 +37,8 @@ def revision_of(view: View, follow: StackFollow) -> StackRevision | None:
     if stack is None or not stack.history or stack.history[0].number != follow.attempt.revision:
         return None
     latest = stack.history[0]
-    if latest.outcome != SUCCEEDED and _lacks_a_service(view, latest):  # it can never succeed
+    still_fails = latest.outcome == StackRevision.OUTCOME_FAILED and view.named(SERVICE, latest.failed_service)
+    if latest.outcome != SUCCEEDED and not still_fails and _lacks_a_service(view, latest):  # it can never succeed
         return None
     return latest
 

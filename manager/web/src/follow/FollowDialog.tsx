@@ -28,6 +28,7 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
     variables: status?.variableNames.join("\n") ?? "",
   });
   const [name, url] = [values.name.trim(), values.url.trim()];
+  const [overwrite, setOverwrite] = useState(false);
   const [lastScan, setScan] = useState<Scan>();
   const scan = lastScan?.url === url ? lastScan : undefined;
   const isSsh = /^(ssh:\/\/|[^/:]+:(?!\/))/.test(url);
@@ -46,6 +47,7 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
         hostKeys: scan?.isConfirmed ? scan.hostKeys : "",
       },
       keepVariables,
+      overwrite,
     });
     toastDone(`${name} follows the repository.`, warnings);
     navigate(path("stacks", name));
@@ -75,6 +77,12 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
         hint={`One NAME=VALUE in each line, without quotes.${status ? " A name alone keeps its stored value." : ""}`}
         rows={2}
         {...field("variables")}
+      />
+      <Checkbox
+        label="Overwrite the stack"
+        hint="Allows the first commit to change what was deployed by hand, and these settings to drop stored values."
+        value={overwrite}
+        onChange={setOverwrite}
       />
     </ActionDialog>
   );

@@ -185,25 +185,27 @@ async def test_a_sync_that_failed_does_not_undo_a_later_deploy_by_hand(shop):
     assert shop.version == "hotfix"
 
 
-async def test_a_follow_does_not_drop_the_variables_of_an_earlier_deploy():
+@pytest.mark.parametrize("by_hand", ["PASSWORD=secret", ""])
+async def test_a_follow_changes_what_was_deployed_by_hand_only_if_it_may(by_hand):
     shop = Followed()
-    await shop.call("DeployStack", deploy_of("0", source="${PASSWORD}", used_variables={"values": {"PASSWORD": "x"}}))
-    shop.request_of = lambda commit, stack: deploy_of(commit, stack, used_variables={"unset": ["PASSWORD"]})
+    request = deploy_of("1")
+    request.services[0].task.container.env.extend(filter(None, [by_hand]))
+    await shop.call("DeployStack", request)
     await shop.set_up()
     await shop.poll()
-    assert shop.version == "0"
-    assert "none now: PASSWORD" in (await shop.status()).reason
-
-
-async def test_a_follow_does_not_drop_what_an_env_file_gave_to_an_earlier_deploy():
-    shop = Followed()
-    by_hand = deploy_of("0", folder="/home/ann/shop")
-    by_hand.services[0].task.container.env.append("PASSWORD=x")
-    await shop.call("DeployStack", by_hand)
-    await shop.set_up()
+    if by_hand:
+        assert shop.store.snapshot.named(SERVICE, "shop_web").spec.task.container.env == [by_hand]
+        assert "shop_web (environment)" in (await shop.status()).reason
+        await shop.call("FollowStack", FollowStackRequest(spec=shop.follow.spec, overwrite=True))
+    shop.head = "2"
     await shop.poll()
-    assert shop.version == "0"
-    assert "none now: PASSWORD" in (await shop.status()).reason
+    assert shop.version == "2"
+
+
+async def test_new_settings_do_not_drop_a_variable_unasked(shop):
+    with pytest.raises(StatusError, match="PASSWORD"):
+        await shop.set_up(branch="other")
+    assert shop.follow.spec.variables == {"PASSWORD": "hunter2"}
 
 
 async def test_a_resumption_starts_the_stack_although_its_commit_has_failed(shop):
@@ -303,7 +305,7 @@ async def test_removing_the_stack_ends_following(has_deployed, as_project):
     "act",
     [
         Followed.stop,
-        partial(Followed.set_up, branch="other"),
+        partial(Followed.set_up, branch="other", variables={"PASSWORD": "hunter2"}),
         lambda shop: shop.call("UnfollowStack", UnfollowStackRequest(name="shop")),
     ],
 )
@@ -344,7 +346,7 @@ async def test_a_suspension_that_commits_first_keeps_out_a_deploy_that_was_decid
     ],
 )
 async def test_an_attempt_deploys_only_its_stack_and_gives_up_no_data_even_for_root(shop, rpc, request_):
-    await shop.set_up("root")
+    await shop.set_up("root", variables={"PASSWORD": "hunter2"})
     codes = []
 
     async def act(who):
