@@ -195,7 +195,7 @@ async def test_a_follow_changes_what_was_deployed_by_hand_only_if_it_may(by_hand
     await shop.poll()
     if by_hand:
         assert shop.store.snapshot.named(SERVICE, "shop_web").spec.task.container.env == [by_hand]
-        assert "shop_web (environment)" in (await shop.status()).reason
+        assert "shop_web (task.container.env)" in (await shop.status()).reason
         await shop.call("FollowStack", FollowStackRequest(spec=shop.follow.spec, overwrite=True))
     shop.head = "2"
     await shop.poll()
