@@ -5,8 +5,7 @@ from collections.abc import Iterable, Mapping
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.spec._autoscale import range_text
-from swarm_api.spec.modes import is_job, is_stopped, mode_text
+from swarm_api.spec.modes import autoscale_text, is_job, is_stopped, mode_text
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
 
 from swarm_cli.render.runs import next_run
@@ -61,7 +60,7 @@ def replicas(service: Service, progress: ServiceProgress | None) -> Cell:
         text, reached = f"{text} ({progress.completed} completed)", progress.completed
     elif progress.completed and service.spec.task.restart.condition != RestartPolicy.CONDITION_ANY:
         text, reached = f"{text} ({progress.completed} completed)", progress.running + progress.completed
-    if autoscale := range_text(service.spec):
+    if autoscale := autoscale_text(service.spec):
         text += f" ({autoscale})"
     limit = service.spec.task.placement.max_replicas
     if limit:

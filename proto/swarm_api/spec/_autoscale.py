@@ -1,4 +1,4 @@
-"""Validation of `ServiceSpec.autoscale`, and its range in words."""
+"""Validation of `ServiceSpec.autoscale`."""
 
 import math
 from collections.abc import Iterator
@@ -39,10 +39,3 @@ def autoscale_problems(spec: ServiceSpec) -> Iterator[str]:
         yield f"autoscale.requests is {requests:g}; use a number above 0."
     elif requests and not (spec.routes or has_router_labels(spec)):
         yield "autoscale.requests counts the requests of routes, and the service has none; add one, or scale by CPU."
-
-
-def range_text(spec: ServiceSpec) -> str:
-    """Return `autoscale 2-10`, or nothing for a service with a fixed count."""
-    if not spec.HasField("autoscale"):
-        return ""
-    return f"autoscale {spec.autoscale.min_replicas}-{spec.autoscale.max_replicas}"

@@ -59,3 +59,10 @@ def is_scaled_to_zero(spec: ServiceSpec) -> bool:
 def has_one_task(spec: ServiceSpec) -> bool:
     """Return whether the service runs at most one task at a time."""
     return not is_on_every_node(spec) and max(spec.replicated.replicas, spec.replicated_job.max_concurrent) <= 1
+
+
+def autoscale_text(spec: ServiceSpec) -> str:
+    """Return `autoscale 2-10`, or nothing for a service with a fixed count."""
+    if not spec.HasField("autoscale"):
+        return ""
+    return f"autoscale {spec.autoscale.min_replicas}-{spec.autoscale.max_replicas}"

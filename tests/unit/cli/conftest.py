@@ -71,3 +71,16 @@ def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Program:
         (tmp_path / name).chmod(0o755)
 
     return write
+
+
+@pytest.fixture
+def patient_client(monkeypatch):
+    """The simulated cluster rolls a release out within the call that writes it, which takes a busy machine seconds."""
+    usual = session.Session.client.fget
+
+    def client(run):
+        made = usual(run)
+        made.connection.first_budget_s = made.connection._budget_s = 60
+        return made
+
+    monkeypatch.setattr(session.Session, "client", property(client))

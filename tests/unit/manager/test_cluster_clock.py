@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api import objects_pb2, types_pb2
+from swarm_api import follow_state_pb2, objects_pb2, types_pb2
 from swarm_api.control_pb2 import ListTasksResponse, WatchEvent, WatchMessage
 from swarm_api.objects_pb2 import Node, Object, Service, Task
 from swarm_manager.core.cluster.warnings import cluster_warnings, node_warnings
@@ -158,7 +158,7 @@ def test_every_time_in_the_state_is_known_to_be_of_one_clock_or_the_other() -> N
         fields = [field for field in kind.fields if field.message_type is Timestamp.DESCRIPTOR]
         return {f"{kind.name}.{field.name}" for field in fields}
 
-    files = (objects_pb2.DESCRIPTOR, types_pb2.DESCRIPTOR)
+    files = (follow_state_pb2.DESCRIPTOR, objects_pb2.DESCRIPTOR, types_pb2.DESCRIPTOR)
     found = {name for file in files for kind in file.message_types_by_name.values() for name in times(kind)}
     known = (CLUSTER_TIMES | WALL_TIMES) - {
         "WatchMessage.at",

@@ -15,8 +15,7 @@ from swarm_api.overview_pb2 import (
     Problem,
     ServiceRow,
 )
-from swarm_api.spec._autoscale import range_text
-from swarm_api.spec.modes import is_job, mode_text
+from swarm_api.spec.modes import autoscale_text, is_job, mode_text
 
 from swarm_manager.core.overview.problems import sentence
 
@@ -42,7 +41,7 @@ def service_row(service: Service, progress: ServiceProgress, problems: Sequence[
         stack=service.spec.annotations.labels.get(STACK_LABEL, ""),
         image=service.spec.task.container.image.partition("@")[0],
         mode=mode_text(service.spec),
-        autoscale=range_text(service.spec),
+        autoscale=autoscale_text(service.spec),
         job=is_job(service.spec),
         progress=progress,
         update=service.update_status if service.HasField("update_status") else None,

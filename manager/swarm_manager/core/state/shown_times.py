@@ -16,9 +16,13 @@ from swarm_manager.core.state.times import ns
 #: The fields with times of the cluster clock.  All other times are those of a wall clock, such as a certificate's end.
 CLUSTER_TIMES = frozenset(
     {
+        "Autoscaled.at",
         "Cluster.services_of_0_3_until",
         "Cluster.services_of_0_4_until",
         "ClusterRow.stale_since",
+        "FollowAttempt.ended_at",
+        "FollowAttempt.started_at",
+        "FollowFault.since",
         "Meta.created_at",
         "Meta.updated_at",
         "Network.unused_since",

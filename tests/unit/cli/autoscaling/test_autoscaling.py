@@ -16,6 +16,8 @@ from swarm_manager.http.docker.translate.tables import show
 from tests.unit.cli.autoscaling.load import Load
 from tests.unit.served_cluster import on_loop
 
+pytestmark = pytest.mark.usefixtures("patient_client")
+
 RANGE = {"min": 2, "max": 10, "cpu": 0.5}
 
 

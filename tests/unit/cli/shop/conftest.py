@@ -8,7 +8,6 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
-from swarm_cli.session import Session
 
 from tests.unit.cli.shop.running import HEALTHY, Shop
 
@@ -31,19 +30,6 @@ def project(tmp_path_factory, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     for name, value in _VARIABLES.items():
         monkeypatch.setenv(name, value)
-
-
-@pytest.fixture
-def patient_client(monkeypatch):
-    """The simulated cluster rolls a release out within the call that writes it, which takes a busy machine seconds."""
-    usual = Session.client.fget
-
-    def client(session):
-        made = usual(session)
-        made.connection.first_budget_s = made.connection._budget_s = 60
-        return made
-
-    monkeypatch.setattr(Session, "client", property(client))
 
 
 @pytest.fixture
