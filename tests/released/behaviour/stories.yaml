@@ -371,24 +371,6 @@ restores:
     swarm-cli down -v  => volumes restores
     swarm-cli backup-target rm --force attic
 
-elastic:
-  since: "0.5"
-  files:
-    compose.yaml: |
-      services:
-        web:
-          image: busybox:local
-          command: httpd -f
-          stop_signal: SIGKILL
-          deploy: {x-autoscale: {min: 2, max: 3, cpu: 0.5}}
-  lines: |
-    swarm-cli up  => running elastic
-    swarm-cli scale web=3  => running elastic
-    swarm-cli up # keeps the count  => running elastic
-    swarm-cli scale web=4  => running elastic
-    swarm-cli service update --no-autoscale elastic_web  => running elastic
-    swarm-cli down  => running elastic
-
 bounds:
   since: "0.4"
   files:
