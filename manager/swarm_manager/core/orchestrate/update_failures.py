@@ -2,7 +2,8 @@
 
 A task of the current spec, created since the update started, counts if it fails or is rejected before it is proven, or
 within `monitor` after that.  So does one that has been unready since such a moment, one whose proof is overdue, and a
-server that exits with 0.  Failures from before a user resumed the update do not count.
+server that exits with 0.  Until a canary is promoted, its crashes count however late they come.  Failures from before a
+user resumed the update do not count.
 
 A long first start on local data counts only if a failure action is named, and no fallback ends it.
 
@@ -23,6 +24,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_S
 
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
 from swarm_manager.core.data.template_values import values_on
+from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.failed_dependencies import does_without, has_fallen_back
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
@@ -52,6 +54,8 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
     if failed_ns < ns(reconciler.service.update_status.resumed_at):
         return False
+    if is_held_back(reconciler.service) and is_failure(task.status) and not task.status.interrupted:
+        return True
     return not was_proven(task) or failed_ns - monitored_since_ns(task) <= monitor_ns(reconciler.service)
 
 
