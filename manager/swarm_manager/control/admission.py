@@ -18,6 +18,7 @@ from swarm_manager.control import (
     protection_checks,
     quota_checks,
     replica_checks,
+    rollback_checks,
     route_checks,
 )
 from swarm_manager.core.state.snapshot import View
@@ -34,6 +35,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     route_checks.review(view, changes.change_set, reply)
     guard_checks.review(view, changes.change_set, reply)
     replica_checks.review(view, changes.change_set, reply)
+    rollback_checks.review(view, changes, reply)
     protection_checks.review(view, changes.change_set, reply)
     node_budget_checks.review(view, changes)
     follow_checks.review(view, changes, reply)

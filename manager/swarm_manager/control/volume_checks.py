@@ -1,11 +1,13 @@
 """Refuses requests about a volume that is busy, in use or out of reach, and says what to do instead."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
-from swarm_api.kinds import NODE, is_removed, name_of
+from swarm_api.kinds import NODE, VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.stack_parts import mounted_by
+from swarm_api.spec.templates import as_pattern
 from swarm_api.states import has_left, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
@@ -15,12 +17,31 @@ from swarm_manager.core.data.volume_work import Work, explain, work_on
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.ways_out import node_argument, restore_command, restore_recorded
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.lookup import first_few, name_in
+
+
+def named_by_services(view: View) -> Callable[[str], bool]:
+    """A test for whether any service mounts the volume of a name, or has a template that may become that name."""
+    return mounted_by(spec for service in view.services.values() for spec in specs_in_use(service))
+
+
+def unknown_volumes(view: View, names: Collection[str]) -> list[str]:
+    """Return those of these volumes that are not recorded and that no service mounts: a node would make empty ones.
+
+    The answer tells nothing about a volume that the caller may not use: its mount is refused elsewhere.
+    """
+    unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
+    if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
+        return []
+    is_named = named_by_services(view)
+    return [name for name in unrecorded if grants(view).may("use", VOLUME.noun, name) and not is_named(name)]
 
 
 def target_node(view: View, node: str) -> str:

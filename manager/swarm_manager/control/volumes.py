@@ -1,6 +1,6 @@
 """Volumes: which nodes have the data of which name.  The scheduler records them (`core/data/volumes.py`)."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 
 from swarm_api.control_pb2 import (
     CancelVolumeMoveRequest,
@@ -21,10 +21,8 @@ from swarm_api.control_pb2 import (
 from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._moves import move_verdict
-from swarm_api.spec.stack_parts import mounted_by, stands_for_folder
-from swarm_api.spec.templates import as_pattern
+from swarm_api.spec.stack_parts import stands_for_folder
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
 from swarm_api.types_pb2 import FoundData, Mount, Remedy
@@ -35,6 +33,7 @@ from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.volume_checks import (
     chosen_copy,
+    named_by_services,
     node_with_data,
     refuse_busy,
     refuse_folder,
@@ -43,18 +42,17 @@ from swarm_manager.control.volume_checks import (
     refuse_used_volume,
     target_node,
     tasks_of_copy,
+    unknown_volumes,
 )
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.data.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.data.inherited_mounts import is_inherited
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move, writers
-from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.ways_out import ways_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
-from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
@@ -68,7 +66,7 @@ class VolumeRpcs(PreparingServicer):
     async def ListVolumes(self, request: ListRequest) -> ListVolumesResponse:
         """All volumes that pass the filter."""
         listed = await self._list(VOLUME, request, ListVolumesResponse)
-        is_named = _named_by_services(self._store.snapshot)
+        is_named = named_by_services(self._store.snapshot)
         at_rest = (
             volume
             for volume in listed.volumes
@@ -122,7 +120,7 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
     check_spec(spec)
     refuse_taken_name(view, VOLUME, spec.annotations.name)
     volume = Volume(id=new_id(), spec=spec)
-    if has_options(volume) and _named_by_services(view)(name_of(volume)):
+    if has_options(volume) and named_by_services(view)(name_of(volume)):
         raise RefusedError(
             f"A service names the volume {name_of(volume)} already, and would not get these options; put them into its "
             "mount."
@@ -130,35 +128,22 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
     return volume
 
 
-def _named_by_services(view: View) -> Callable[[str], bool]:
-    """A test for whether any service mounts the volume of a name, or has a template that may become that name."""
-    return mounted_by(spec for service in view.services.values() for spec in specs_in_use(service))
-
-
 def require_known_volumes(view: View, names: Collection[str]) -> None:
-    """Refuse an external volume that is not recorded and that no service mounts: a node would make an empty one.
-
-    The answer tells nothing about a volume that the caller may not use: its mount is refused elsewhere.
-    """
+    """Refuse an external volume that is unknown, or is being removed."""
     for name in names:
         if (volume := view.named(VOLUME, name)) is not None and sees(view)(volume):
             refuse_removed(volume)
-    unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
-    if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
-        return
-    is_named = _named_by_services(view)
-    for name in unrecorded:
-        if grants(view).may("use", VOLUME.noun, name) and not is_named(name):
-            raise RefusedError(
-                f"The cluster does not know the external volume {name}",
-                Remedy(
-                    action="Create the volume; if a node has its data already, move it to that node.",
-                    cli=f"run 'swarm-cli volume create {name}', and if a node has its data already, record that with "
-                    f"'swarm-cli volume move {name} NODE'",
-                    rpc="CreateVolume",
-                    target=name,
-                ),
-            )
+    for name in unknown_volumes(view, names):
+        raise RefusedError(
+            f"The cluster does not know the external volume {name}",
+            Remedy(
+                action="Create the volume; if a node has its data already, move it to that node.",
+                cli=f"run 'swarm-cli volume create {name}', and if a node has its data already, record that with "
+                f"'swarm-cli volume move {name} NODE'",
+                rpc="CreateVolume",
+                target=name,
+            ),
+        )
 
 
 def take_volume_options(view: View, spec: ServiceSpec) -> None:

@@ -219,3 +219,39 @@ def test_a_move_does_not_part_the_volumes_of_the_old_release(shop):
     shop.do("service update -d --mount-rm /b --allow-mount-changes shop_web")
     shop.cluster.add_node("n2")
     assert "also mounts b" in shop.swarm("volume", "move", "-d", "a", "n2").err
+
+
+def test_a_rollback_warns_that_the_old_migration_runs_again(shop):
+    warning = "The earlier version of shop_migrate runs again"
+    shop.up("2", "2")
+    assert warning in shop.swarm("rollback", "--dry-run").err
+    assert warning in shop.do("stack rollback -d").err
+    shop.up("3", "1")
+    assert warning not in shop.do("stack rollback -d").err
+
+
+def test_a_restart_warns_that_it_starts_the_release_whose_migration_was_rolled_back(shop):
+    shop.cluster.end_image("migrate:bad", TASK_STATE_FAILED)
+    file = Path("compose.yaml")
+    rolling_back = "'migrate:bad', deploy: {update_config: {failure_action: rollback}}"
+    file.write_text(file.read_text().replace("'migrate:1'", rolling_back).replace("web:1", "web:2"))
+    shop.do("up -d")
+    assert shop.serving() == ["web:1"] * 2
+    assert "service shop_web will start with the earlier version" in shop.do("service restart -d shop_migrate").err
+    assert shop.serving() == ["web:2"] * 2
+    assert "will start" not in shop.do("service restart -d shop_migrate").err
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_rollback_warns_of_a_volume_that_has_gone(shop, is_removed):
+    file = Path("compose.yaml")
+    plain = file.read_text()
+    shop.do("volume create files")
+    with_volume = plain.replace("    secrets:", "    volumes: ['files:/files']\n    secrets:")
+    file.write_text(with_volume + "volumes: {files: {external: true}}\n")
+    shop.do("up -d")
+    file.write_text(plain)
+    shop.do("up -d --allow-mount-changes")
+    if is_removed:
+        shop.do("volume rm files")
+    assert ("no longer knows the volume files" in shop.do("stack rollback -d").err) == is_removed
