@@ -14,7 +14,7 @@ from swarm_api.states import is_standalone
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.access.container_names import end_of_recreate, final_name
+from swarm_manager.core.access.container_names import end_of_recreate, final_name, project_of
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.quotas import PEAK_FACTOR, Growth, default_memory_limit, growths, size_argument
 from swarm_manager.core.state.footprints import footprint_of
@@ -32,6 +32,10 @@ _WORDS = {
     "memory_bytes": ("in memory limits", "--max-memory"),
     "state_bytes": ("of state", "--max-state-size"),
 }
+_ABOUT_COMPOSE = (
+    "Compose asks for one container at a time, so see 'docker compose ps -a' for others that it has left stopped; "
+    "'swarm-cli up' is judged as a whole"
+)
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
@@ -119,7 +123,9 @@ def _refusal(excesses: list[Growth], services: list[Service]) -> RefusedError:
     if foremost.measure == "peak_bytes":
         return _too_much_to_roll_back(foremost)
     amounts = _amounts_to_name(excesses)
-    return _too_much(amounts) if amounts else _without_memory_limit(foremost.namespace, services)
+    if not amounts:
+        return _without_memory_limit(foremost.namespace, services)
+    return _too_much(amounts, is_from_compose=any(project_of(service.spec.task) for service in services))
 
 
 def _excess(amounts: list[Growth], verb: str) -> str:
@@ -133,7 +139,7 @@ def _excess(amounts: list[Growth], verb: str) -> str:
     return f"The cluster {verb} be over its limit with {parts[0]}"
 
 
-def _too_much(amounts: list[Growth]) -> RefusedError:
+def _too_much(amounts: list[Growth], *, is_from_compose: bool) -> RefusedError:
     flags = []
     for growth in amounts:
         total = growth.used + growth.added
@@ -145,12 +151,13 @@ def _too_much(amounts: list[Growth]) -> RefusedError:
     if namespace:
         flags.append(f"--namespace {namespace}")
     condition = "" if namespace else ", if the managers have the memory"
+    aftermath = f". {_ABOUT_COMPOSE}" if is_from_compose else ""
     return RefusedError(
         _excess(amounts, "would"),
         Remedy(
             action="Ask for less, remove something, or have an admin raise the limit.",
             cli=f"ask for less, remove something, or ask an admin: 'swarm-cli cluster update {' '.join(flags)}' "
-            f"allows it{condition}",
+            f"allows it{condition}{aftermath}",
             rpc="UpdateCluster",
         ),
     )

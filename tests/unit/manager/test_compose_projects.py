@@ -231,6 +231,12 @@ async def test_a_recreate_that_could_not_start_is_refused_while_the_old_one_runs
     assert words in await cluster.add(f"{OLD_ID}_{name}", resources=with_memory(asked))
 
 
+async def test_a_quota_that_stops_compose_halfway_says_so(cluster):
+    cluster.set_quota(max_services=1)
+    assert not await cluster.by(BOB).add("shop-db-1")
+    assert "'docker compose ps -a' for others that it has left stopped" in await cluster.add("shop-web-1")
+
+
 @pytest.mark.parametrize(
     ("name", "project"),
     [("shop-eu-web-1", "shop-eu"), ("shop-web-1", ""), ("db", "shop"), (f"{OLD_ID}_blog_db", "shop"), ("s-a-1", "s")],
