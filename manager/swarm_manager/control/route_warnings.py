@@ -28,7 +28,8 @@ def route_warnings(before: View, after: View, service_ids: Iterable[str]) -> lis
     warnings += dict.fromkeys(_about_takeovers(before, after))
     warnings += dict.fromkeys(_about_new_twins(before, after, {service.id for service in services}))
     for service in services:
-        warnings += (f"Service {name_of(service)}: {text}" for text in dict.fromkeys(_about_service(after, service)))
+        texts = dict.fromkeys([*_about_service(after, service), *_about_exposure(before, after, service)])
+        warnings += (f"Service {name_of(service)}: {text}" for text in texts)
     if (more := len(warnings) - _MAX_WARNINGS) > 1:
         warnings[_MAX_WARNINGS:] = [
             f"There are {more} more warnings; 'swarm-cli route inspect' shows those of a route."
@@ -79,6 +80,24 @@ def _about_new_twins(before: View, after: View, written_ids: set[str]) -> Iterat
         if twin != twin_of(before, old):
             effect = "is closed" if route.closed else "gives way to guards"
             yield f"A route of {described(after, after.services[route.service_id])} {effect}: {twin.clause}."
+
+
+def _about_exposure(before: View, after: View, service: Service) -> Iterator[str]:
+    """Warn once of a rule that a Traefik with `exposedByDefault=false` would have ignored."""
+    labels = (*service.spec.annotations.labels, *service.spec.task.container.labels)
+    if "traefik.enable" in map(str.lower, labels) or _traefik_hosts(before, service):
+        return
+    if hosts := _traefik_hosts(after, service):
+        yield (
+            f"Its labels make {first_few(hosts)} public, although they lack traefik.enable. If your Traefik left such "
+            "services alone, set traefik.enable=false."
+        )
+
+
+def _traefik_hosts(view: View, service: Service) -> list[str]:
+    routes = (route for route in route_table(view).of_service(service.id) if not route.guarded_namespace)
+    served = (route for route in routes if route.source.lower().startswith("traefik.") and not route.closed)
+    return sorted({host for route in served for host in route.route.hosts})
 
 
 def _about_wide_guards(view: View, service: Service) -> Iterator[str]:

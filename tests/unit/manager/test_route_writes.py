@@ -209,3 +209,15 @@ async def test_an_inner_namespace_cannot_share_a_host_of_the_outer(ask: Ask, sto
     inner = routed("shop_eu", host, path="/login")
     assert "may not update" in refused(await create(ask, inner, "erik"), DENIED)
     assert (await create(ask, inner, "bob")).service.id
+
+
+@pytest.mark.parametrize("enable", [{}, {"Traefik.Enable": "true"}])
+async def test_the_first_route_of_a_rule_warns_unless_it_is_enabled(ask: Ask, enable: dict[str, str]) -> None:
+    await configure(ask, read_labels=True)
+    spec = service_spec("web")
+    spec.annotations.labels.update({"traefik.http.routers.web.rule": f"Host(`{HOST}`)", **enable})
+    created = await create(ask, spec)
+    assert (f"make {HOST} public" in str(created.warnings)) == (not enable)
+    spec.task.container.image = "app:2"
+    updated = await ask("alice", "UpdateService", api.UpdateServiceRequest(id="web", spec=spec))
+    assert "public" not in str(updated.warnings)
