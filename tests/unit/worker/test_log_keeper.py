@@ -172,3 +172,16 @@ async def test_a_path_is_not_the_id_of_a_task(tmp_path):
     node = Node(tmp_path / "logs")
     await node.keeper.keep("c")
     assert node.store.find("../logs/task") is None
+
+
+async def test_a_loss_on_a_full_disk_is_recorded_once_there_is_room(tmp_path):
+    folder = tmp_path / "logs"
+    folder.touch()  # nothing can be written below a file
+    node = Node(folder)
+    node.configure()
+    await node.keeper.keep("c")
+    folder.unlink()
+    running = asyncio.create_task(node.keeper.run())
+    await until(node.store.all)
+    running.cancel()
+    assert node.store.find("task").lacks_end

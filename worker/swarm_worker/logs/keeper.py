@@ -43,6 +43,7 @@ class LogKeeper:
         self._copies: SharedTasks[None] = SharedTasks()
         self._timeouts: set[asyncio.Timeout] = set()
         self._has_grown = asyncio.Event()
+        self._unnoted: dict[str, KeptLog] = {}  # losses for whose record the disk had no room, by task id
         self._is_closed = False
 
     async def keep(self, container_id: str) -> None:
@@ -112,8 +113,15 @@ class LogKeeper:
                 await run_in(self._long_work, copy.extend)
         finally:
             copy.abandoned.set()
+            self._unnoted.pop(found.task_id, None)
             if not copy.has_end:
-                await asyncio.to_thread(self._store.note_lost_end, found)  # its own threads may wait for the engine
+                await asyncio.to_thread(self._note_loss, found)  # its own threads may wait for the engine
+
+    def _note_loss(self, lost: KeptLog) -> None:
+        """Record a loss, so that readers get a warning. If that fails, the next pruning tries again."""
+        self._unnoted[lost.task_id] = lost
+        self._store.note_lost_end(lost)
+        self._unnoted.pop(lost.task_id, None)
 
     def _with_outcome(self, found: KeptLog) -> KeptLog:
         record = self._record(found.task_id)
@@ -127,5 +135,7 @@ class LogKeeper:
             room_bytes = self._store.free_bytes() + sum(kept.size_bytes for kept in logs)
             for kept in surplus(logs, bounds.on_disk(room_bytes), time.time_ns()):
                 self._store.remove(kept.task_id)
+            for lost in list(self._unnoted.values()):
+                self._note_loss(lost)
         except OSError as error:
             log.warning("old logs could not be deleted", error=str(error))
