@@ -25,9 +25,16 @@ from swarm_api.security.identity import (
     load_key,
 )
 
-from swarm_manager.ca.pem_files import NO_CERTIFICATE, UNREADABLE, read_chain, read_key, write_pem
 from swarm_manager.ca.pki import CA_VALIDITY
 from swarm_manager.ca.web_certificate import server_context
+from swarm_manager.core.certificates.pem_files import (
+    NO_CERTIFICATE,
+    UNREADABLE,
+    read_chain,
+    read_key,
+    validity_of,
+    write_pem,
+)
 
 _VALIDITY = timedelta(days=90)
 _CLOCK_SKEW_S = 300
@@ -129,16 +136,11 @@ def _names(certificate: x509.Certificate) -> tuple[str, ...]:
 
 def _certified(chain: list[x509.Certificate], key: PrivateKeyTypes) -> CertifiedKey:
     leaf = chain[0]
-    begins_s, ends_s = int(leaf.not_valid_before_utc.timestamp()), int(leaf.not_valid_after_utc.timestamp())
     common_names = leaf.issuer.get_attributes_for_oid(NameOID.COMMON_NAME)
-    chain_pem, key_pem = write_pem(chain, key)
-    return CertifiedKey(
-        chain_pem=chain_pem,
-        key_pem=key_pem,
-        issuer=str(common_names[0].value if common_names else leaf.issuer.rfc4514_string())[:200],
-        ends_s=ends_s,
-        renew_s=begins_s + (ends_s - begins_s) * 2 // 3,
-    )
+    certified = validity_of(leaf)
+    certified.chain_pem, certified.key_pem = write_pem(chain, key)
+    certified.issuer = str(common_names[0].value if common_names else leaf.issuer.rfc4514_string())[:200]
+    return certified
 
 
 def _name(common_name: str) -> x509.Name:

@@ -27,8 +27,8 @@ from swarm_api.addresses import is_ip
 from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
 from swarm_api.security.identity import CertificateError, key_to_pem, key_usage, load_certificate, load_key
 
-from swarm_manager.ca.pem_files import read_chain, read_key, write_pem
 from swarm_manager.ca.pki import CertificateAuthority
+from swarm_manager.core.certificates.pem_files import read_chain, read_key, write_pem
 
 PERIOD = timedelta(days=180)
 _MARGIN = timedelta(days=7)  # of validity before and after the period, for clocks that are wrong

@@ -15,6 +15,7 @@ from swarm_api.states import has_left, quorum_of
 from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState, PortConfig
 
+from swarm_manager.core.certificates.web_page import about_web_certificate
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
@@ -148,6 +149,7 @@ def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) 
     yield from (Problem("mass_silence", text) for text in about_held_nodes(view))
     yield from (Problem("clock", text) for text in _about_step(clocks))
     yield from (Problem("ca_rotation", text) for text in _about_ca(view, now_ns))
+    yield from (Problem("web_certificate", text) for text in about_web_certificate(view, now_ns / 1e9))
     yield from (Problem("state_size", text) for text in about_state_size(view))
     if view.nodes and not is_finalized(view) and not nodes_behind(view):
         text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features permanently."

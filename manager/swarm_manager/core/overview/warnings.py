@@ -50,6 +50,7 @@ WORDING = {
     "rehearsal": ("This cluster is a rehearsal", "Discard it when you are done, or let it go live."),
     "state_size": ("The state is running out of room", "Remove what is not needed, or have an admin raise the limit."),
     "upgrade": ("The upgrade is not finalized", "Finalize it once you are sure that you will not go back."),
+    "web_certificate": ("The web page needs a new certificate", "Put a renewed certificate into its secret."),
     "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }
 #: The other warnings end with a colon and advice for the command line.

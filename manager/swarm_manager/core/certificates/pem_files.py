@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+from swarm_api.route_certificates_pb2 import CertifiedKey
 from swarm_api.security.identity import CertificateError
 
 UNREADABLE = (TypeError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
@@ -45,6 +46,13 @@ def read_chain(data: bytes, key: PrivateKeyTypes) -> list[x509.Certificate]:
     if not chain:
         raise CertificateError("its key does not belong to its certificate")
     return chain
+
+
+def validity_of(certificate: x509.Certificate) -> CertifiedKey:
+    """Return a record that has only the certificate's times: its end, and when it is due for renewal."""
+    begins_s = int(certificate.not_valid_before_utc.timestamp())
+    ends_s = int(certificate.not_valid_after_utc.timestamp())
+    return CertifiedKey(ends_s=ends_s, renew_s=begins_s + (ends_s - begins_s) * 2 // 3)
 
 
 def write_pem(chain: list[x509.Certificate], key: PrivateKeyTypes) -> tuple[bytes, bytes]:
