@@ -19,6 +19,8 @@ from swarm_worker.doctor.findings import Findings, Machine, failure, install, li
 from swarm_worker.net.encryption.support import PROGRAM, missing_support
 from swarm_worker.net.kernel.commands import has_module, is_installed, package_of
 from swarm_worker.net.kernel.host import has_overlay_devices
+from swarm_worker.proxy.program import find_program
+from swarm_worker.proxy.sockets import ProxyError
 
 _MIB = 2**20
 _PROC = Path("/proc")
@@ -64,9 +66,20 @@ def programs(machine: Machine) -> Findings:
         yield failure(f"This build of Python lacks {listed(calls)}: install Raftswarm with the system's Python.")
     if machine.proxy_ports and not is_installed("haproxy"):
         yield failure("This machine should serve routes, and lacks haproxy.", install("haproxy"))
+    elif machine.proxy_ports:
+        yield from _about_haproxy()
     if machine.cluster.has_backup_targets and not is_installed("restic"):
         yield warning("This machine lacks restic, so its backups fail.", install("restic", "openssh-client"))
     yield ok(f"{listed(_PROGRAMS)} are installed.")
+
+
+def _about_haproxy() -> Findings:
+    with contextlib.suppress(ProxyError):  # the proxy reports that itself
+        if find_program().version == (2, 6):
+            yield warning(
+                "If a task fails within an answer that is compressed or states no length, this machine's HAProxy 2.6 "
+                "gives browsers the part as if it were whole: install a later one, such as that of Debian 13."
+            )
 
 
 def modules(_: Machine) -> Findings:
