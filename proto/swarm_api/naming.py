@@ -13,6 +13,7 @@ ROLE_ADMIN = "swarm-admin"
 ROLE_SERVER = "swarm-server"  # a manager's API port: it calls no one
 ROLE_RAFT = "swarm-raft"  # a manager on the links between managers' Raft ports, and nowhere else
 MANAGER_SERVER_NAME = "swarm-manager"  # in the certificate of every manager's API port: clients check this name
+PAGE_SERVER_NAME = "swarm-web.invalid"  # a proxy asks the web page for this name, and checks it
 NODE_SERVER_NAME = "swarm-node"  # in the certificate of every node: readers of its metrics check this name
 
 LOCAL_VOLUME_DRIVERS = ("", "local")  # both name the engine's own driver

@@ -693,6 +693,7 @@ class RouteAssignment(_message.Message):
     AUTH_SERVICE_ID_FIELD_NUMBER: _builtins.int
     SHARED_WITH_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
+    TARGETS_CA_PEM_FIELD_NUMBER: _builtins.int
     FROM_LABEL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """stable and of [a-z0-9_]: the name of its backend"""
@@ -704,6 +705,8 @@ class RouteAssignment(_message.Message):
     """it refuses every request, so that no other route answers in its place"""
     auth_service_id: _builtins.str
     """the service that the address of `forward_auth` names"""
+    targets_ca_pem: _builtins.bytes
+    """of the web page: the CAs of which its targets must show a certificate"""
     from_label: _builtins.bool
     """a label declares it, so its priority counts only against other such routes"""
     @_builtins.property
@@ -739,11 +742,12 @@ class RouteAssignment(_message.Message):
         auth_service_id: _builtins.str = ...,
         shared_with: _abc.Iterable[_builtins.str] | None = ...,
         ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        targets_ca_pem: _builtins.bytes = ...,
         from_label: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["route", b"route"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "auth_service_id", b"auth_service_id", "closed", b"closed", "from_label", b"from_label", "id", b"id", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "shared_with", b"shared_with", "weights", b"weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "auth_service_id", b"auth_service_id", "closed", b"closed", "from_label", b"from_label", "id", b"id", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "shared_with", b"shared_with", "targets_ca_pem", b"targets_ca_pem", "weights", b"weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import random
+import re
 import select
 
 import pytest
@@ -10,7 +11,7 @@ from swarm_api.routing_pb2 import Route
 from swarm_worker.core.proxy.build import blamed_keys
 from swarm_worker.core.proxy.plan import CONFIG_FILE
 
-from tests.integration.proxy_config.harness import certificate, make_pem, receive, route, send
+from tests.integration.proxy_config.harness import certificate, make_pem, receive, route, send, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -185,3 +186,20 @@ def test_haproxys_own_refusals_are_traced_to_their_assignments(proxy, app):
     assert blamed_keys(plan, proxy.check().stderr) == {"certificate/c"}
     proxy.serve(*groups, rejected={"route/a", "certificate/c"})
     assert [proxy.get(host).status for host in ("a.test", "b.test")] == [403, 200]
+
+
+@pytest.mark.soak
+def test_a_change_of_another_route_keeps_the_counts_of_a_rate_limit(proxy, app):
+    def has_stopped_looking_for_peers():
+        flags = re.search(r"flags=(0x\w+)", proxy.ask("show peers"))
+        return int(flags[1], 16) & 3 == 3
+
+    proxy.close()
+    few = route("few", app, rate_limit={"requests": 2, "period": {"seconds": 3600}})
+    proxy.serve(few)
+    wait_until(has_stopped_looking_for_peers)  # 2.6 passes nothing on in its first ten seconds
+    for others in (["a"], ["a", "b"]):
+        assert [proxy.get("few.test").status for _ in range(3)][-1] == 429
+        assert proxy.serve(few, *(route(name, app) for name in others))
+        wait_until(lambda: "gpc0_rate(3600000)=2" in proxy.ask("show table few"))
+        assert proxy.get("few.test").status == 429

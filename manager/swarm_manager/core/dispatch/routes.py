@@ -14,7 +14,7 @@ from swarm_manager.core.dispatch.assignment_set import Part, piece_of
 from swarm_manager.core.routes.nodes import routing_config, routing_nodes
 from swarm_manager.core.routes.table import WEB_ROUTE, route_table
 from swarm_manager.core.routes.targets import USUAL, host_endpoints, special_targets
-from swarm_manager.core.routes.web_page import PROOF_HEADER, proxy_proof
+from swarm_manager.core.routes.web_page import PROOF_HEADER, managers_ca_pem, proxy_proof
 from swarm_manager.core.state.derived import are_same
 from swarm_manager.core.state.snapshot import View
 
@@ -24,6 +24,10 @@ class Source(NamedTuple):
 
     inputs: Callable[[View], tuple[object, ...]]
     items: Callable[[View], Iterable[Assignment]]
+
+
+def _route_inputs(view: View) -> tuple[object, ...]:
+    return route_table(view).routes, special_targets(view), proxy_proof(view.cluster), managers_ca_pem(view.cluster)
 
 
 def _routes(view: View) -> Iterator[Assignment]:
@@ -38,6 +42,7 @@ def _routes(view: View) -> Iterator[Assignment]:
         item.MergeFrom(route.assignment())
         if route.id == WEB_ROUTE:
             item.route.request_headers[PROOF_HEADER] = proxy_proof(view.cluster)
+            item.targets_ca_pem = managers_ca_pem(view.cluster)
         yield Assignment(key=f"route/{route.id}", route=item)
 
 
@@ -68,7 +73,7 @@ def _proxy(view: View) -> Iterator[Assignment]:
 
 #: By the name of the field of `Assignment` that the items have, or their network: a worker finds their part by it.
 SHARED = {
-    "route": Source(lambda view: (route_table(view).routes, special_targets(view), proxy_proof(view.cluster)), _routes),
+    "route": Source(_route_inputs, _routes),
     HOST_NETWORK: Source(lambda view: (host_endpoints(view),), _host_endpoints),
     "certificate": Source(lambda view: (view.certificates,), _certificates),
     "proxy": Source(lambda view: tuple(_proxy(view)), _proxy),

@@ -7,6 +7,7 @@ prove it with a header whose value only they and the managers know.
 import hmac
 
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import Release, cluster_version
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import WebConfig
 
@@ -21,6 +22,13 @@ def proxy_proof(cluster: Cluster | None) -> str:
     if cluster is None or not cluster.spec.routing.web_host:
         return ""
     return hmac.digest(cluster.root_ca.key_pem, PROOF_HEADER.encode(), "sha256").hex()
+
+
+def managers_ca_pem(cluster: Cluster | None) -> bytes:
+    """Return the CAs by which the proxies check the managers. Managers before 0.5 lack the certificate for that."""
+    if cluster is None or not cluster.spec.routing.web_host or cluster_version(cluster) < Release(0, 5):
+        return b""
+    return cluster.root_ca.certificate_pem + cluster.root_ca.rotation.certificate_pem
 
 
 def web_config(cluster: Cluster) -> WebConfig:

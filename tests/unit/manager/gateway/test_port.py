@@ -7,11 +7,12 @@ import ssl
 import subprocess
 import sys
 from contextlib import ExitStack, closing
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
-from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
+from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME, PAGE_SERVER_NAME
 from swarm_api.node_pb2 import InitRequest
 from swarm_api.objects_pb2 import User
 from swarm_api.security.identity import CertificateError, identify, load_certificate, new_key, utc_now
@@ -19,6 +20,7 @@ from swarm_api.spec.web import web_urls
 from swarm_api.specs_pb2 import WebConfig
 from swarm_manager.ca import pki, rotation, web_certificate
 from swarm_manager.config import Settings
+from swarm_manager.core.cluster.warnings import problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import StartError
 from swarm_manager.http.gateway.connections import MAX_CONNECTIONS_OF_SOURCE
@@ -166,6 +168,29 @@ async def test_an_own_certificate_is_served_renewed_and_kept(gateway: Gateway) -
     assert await is_accepted(gateway, "b.example.com", OTHER_CA)
     assert await change(gateway, certificate_secret="") == await refusal(gateway, "RemoveSecret", {"id": "tls"}) == ""
     assert await is_accepted(gateway, "localhost")
+
+
+async def test_proxies_get_a_certificate_of_the_cluster_also_next_to_an_own_one(gateway: Gateway) -> None:
+    assert await is_accepted(gateway, PAGE_SERVER_NAME)
+    await refusal(gateway, "CreateSecret", secret(own_certificate("a.example.com")))
+    await change(gateway, certificate_secret="tls")
+    assert await is_accepted(gateway, PAGE_SERVER_NAME)
+    assert await is_accepted(gateway, "a.example.com", OTHER_CA)
+
+
+async def test_the_end_of_an_own_certificate_is_announced(gateway: Gateway) -> None:
+    def warnings(days_left: int) -> str:
+        now = load_certificate(pem).not_valid_after_utc - timedelta(days=days_left)
+        found = problems(gateway.store.snapshot, [], int(now.timestamp() * 1e9))
+        return "".join(problem.text for problem in found if problem.kind == "web_certificate")
+
+    pem = own_certificate("a.example.com")
+    await refusal(gateway, "CreateSecret", secret(pem.decode().encode("utf-16")))
+    await change(gateway, certificate_secret="tls")
+    assert warnings(15) == ""
+    assert "certificate expires on" in warnings(13)
+    assert "certificate expired on" in warnings(-1)
+    assert "'swarm-cli secret update tls FILE'" in warnings(-1)
 
 
 async def test_settings_that_cannot_work_are_refused(gateway: Gateway) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import EndpointAssignment
+from swarm_api.naming import PAGE_SERVER_NAME
 from swarm_api.routing_pb2 import Route, RouteAssignment, RouteRedirect
 
 from swarm_worker.core.proxy import syntax
@@ -13,10 +14,11 @@ from swarm_worker.core.proxy.clients import UNKNOWN_CLIENT
 from swarm_worker.core.proxy.cors import cors_request_rules, cors_response_rules
 from swarm_worker.core.proxy.early_answers import CLOSE_AFTER_UPLOAD
 from swarm_worker.core.proxy.forward_auth import auth_rules
+from swarm_worker.core.proxy.handover import PEERS
 from swarm_worker.core.proxy.limits import HEADER_BYTES, HEADERS_TIMEOUT_MS, route_timeouts
 from swarm_worker.core.proxy.matching import REFUSE_PARENT_SEGMENTS
 from swarm_worker.core.proxy.passwords import UserList, password_rules, user_list
-from swarm_worker.core.proxy.plan import Server, UnusableError
+from swarm_worker.core.proxy.plan import MANAGERS_CA_FILE, Server, UnusableError
 from swarm_worker.core.proxy.repeats import ANSWER_RULES
 from swarm_worker.core.proxy.rewrites import redirect_rules, rewrite_rules
 from swarm_worker.core.proxy.syntax import checked, constant, milliseconds, section, word
@@ -28,6 +30,7 @@ _SERVER_OPTIONS = {
     Route.PROTOCOL_GRPC: "proto h2",
     Route.PROTOCOL_HTTPS: "ssl verify none sni var(txn.sni) no-ssl-reuse",
 }
+_MANAGER_OPTIONS = f"ssl verify required ca-file {MANAGERS_CA_FILE} sni str({PAGE_SERVER_NAME}) no-ssl-reuse"
 _FRAMING_HEADERS = ("content-length", "transfer-encoding")
 # Without text/event-stream, whose events must not wait.
 _COMPRESSED_TYPES = (
@@ -58,7 +61,7 @@ def servers_of(assigned: RouteAssignment, endpoints: Iterable[EndpointAssignment
     """Return a route's servers by name, given the serving endpoints of its service."""
     if assigned.route.HasField("redirect"):
         return {}
-    options = _SERVER_OPTIONS.get(assigned.route.protocol, "")
+    options = _MANAGER_OPTIONS if assigned.targets_ca_pem else _SERVER_OPTIONS.get(assigned.route.protocol, "")
     servers = {}
     for endpoint in endpoints:
         task_id = checked(endpoint.task_id, syntax.NAME, "a task's id")
@@ -113,7 +116,7 @@ def _rate_limit(route: Route) -> Iterator[str]:
     if not route.rate_limit.requests:
         return
     period = min(milliseconds(route.rate_limit.period, 1000), 10**9)
-    yield f"stick-table type ipv6 size 100k expire {2 * period} store gpc0_rate({period})"
+    yield f"stick-table type ipv6 size 100k expire {2 * period} peers {PEERS} store gpc0_rate({period})"
     yield "http-request track-sc0 src"
     yield (
         r'http-request deny deny_status 429 content-type text/plain string "429 Too many requests.\n" '

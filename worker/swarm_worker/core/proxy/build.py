@@ -22,6 +22,7 @@ from swarm_worker.core.proxy.passwords import checker_files, checker_sections
 from swarm_worker.core.proxy.plan import (
     CERTIFICATE_LIST,
     CONFIG_FILE,
+    MANAGERS_CA_FILE,
     SCRIPT_FILE,
     Machine,
     Plan,
@@ -173,6 +174,8 @@ class _Draft:
         config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps), is_withdrawn=is_withdrawn)
         if lists := {backend.users for backend in self._backends.values() if backend.users}:
             config += checker_sections(lists, self._machine, checker_thread(self._machine))
+        if ca_pem := b"".join(assigned.targets_ca_pem for assigned in self._routes):
+            maps[MANAGERS_CA_FILE] = ca_pem.decode(errors="replace")
         actions = script(self._machine) + matching_script(self._routes)
         if self._questions:
             config += relay_section(self._machine, checker_thread(self._machine) - 1)

@@ -10,9 +10,11 @@ from swarm_worker.core.proxy.access_log import LOG_FORMAT, RING_BYTES
 from swarm_worker.core.proxy.challenges import challenge_rules
 from swarm_worker.core.proxy.clients import client_rules, connection_rules
 from swarm_worker.core.proxy.handover import (
+    LOCAL_PEER,
     dispatch_rules,
     handover_socket,
     hold_rules,
+    peers_section,
     successor_backend,
     takeover_rules,
 )
@@ -53,6 +55,7 @@ def shared_sections(
     """Write all that comes before the routes' backends."""
     config = proxy.config
     has_passwords = any(route.HasField("basic_auth") for route in routes)
+    has_rates = any(route.rate_limit.requests for route in routes)
     threads = checker_thread(machine) if has_passwords else checker_thread(machine) - 1
     settings = [
         f"maxconn {limits.max_connections(machine)}",
@@ -73,6 +76,7 @@ def shared_sections(
     return (
         section("global", [f"nbthread {threads}", *_process(config, machine)])
         + section("ring access", ["format raw", "maxlen 1024", f"size {RING_BYTES}"])
+        + (peers_section(machine, _threads(machine)) if has_rates else "")
         + section("defaults", [*_defaults(), *limits.default_timeouts(config, machine)])
         + (section("frontend public.ports", public) if listeners else "")
         + section("frontend older.processes", private)
@@ -89,6 +93,7 @@ def _process(config: RoutingConfig, machine: Machine) -> Iterator[str]:
     yield f"stats socket {word(machine.admin_socket)} mode 600 level admin expose-fd listeners {_threads(machine)}"
     yield f"maxconn {limits.max_connections(machine) + 50}"  # the rest is for the checker of passwords
     yield "stats maxconn 64"
+    yield f"localpeer {LOCAL_PEER}"
     yield "noreuseport"  # or another HAProxy on the same port would silently get half of the connections
     yield "hard-stop-after 24h"  # each old process that a WebSocket keeps alive takes memory
     yield from limits.size_settings()

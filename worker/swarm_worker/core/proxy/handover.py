@@ -16,6 +16,7 @@ from swarm_worker.core.proxy.syntax import milliseconds, section, word
 DEADLINE_HEADER = "raftswarm-held-until"  # keeps reloads from prolonging a hold
 _RELAYED_HEADER = "raftswarm-relayed"
 _HOLD_MS = 30_000
+PEERS, LOCAL_PEER = "reloads", "proxy"
 _SUCCESSOR = "next.process"
 
 
@@ -50,6 +51,12 @@ def dispatch_rules() -> Iterator[str]:
 def handover_socket(machine: Machine) -> str:
     """Return the address at which the current process takes requests from older ones."""
     return f"unix@{word(machine.directory)}/next.sock"
+
+
+def peers_section(machine: Machine, threads: str) -> str:
+    """Write the section by which an old process gives its counts of requests to the next one."""
+    address = f"unix@{word(machine.directory)}/peers.sock"
+    return section(f"peers {PEERS}", [f"bind {address} mode 600 {threads}", f"server {LOCAL_PEER}"])
 
 
 def takeover_rules() -> Iterator[str]:

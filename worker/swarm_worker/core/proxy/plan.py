@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 CONFIG_FILE = "haproxy.cfg"
 CERTIFICATE_LIST = "certificates.list"
+MANAGERS_CA_FILE = "managers.ca"
 SCRIPT_FILE = "actions.lua"
 
 
