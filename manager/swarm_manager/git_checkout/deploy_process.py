@@ -107,8 +107,6 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
     for note in notes:
         if is_news(note, job.stack, response.changes):
             log(f"Note: {note}")
-    if response.previous_folder:
-        log(f"Warning: The stack {job.stack} was last deployed from {response.previous_folder}.")
     for warning in response.warnings:
         log(f"Warning: {warning}")
     changes = [change for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]

@@ -26,7 +26,16 @@ from swarm_manager.core.state.snapshot import View
 
 #: What an operator has done, or has time for.
 _NO_ALERTS = frozenset(
-    {"upgrade", "rehearsal", "node_left", "machine_changed", "image_spare", "quorum_lost", "route_hidden"}
+    {
+        "upgrade",
+        "rehearsal",
+        "node_left",
+        "machine_changed",
+        "image_spare",
+        "quorum_lost",
+        "route_hidden",
+        "follow_suspended",
+    }
 )
 _FILLING_SHARE = 0.9
 _MAX_TEXT = 300

@@ -7,6 +7,7 @@ from swarm_api.stack_follows_pb2 import FollowStatus
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
+from swarm_manager.core.orchestrate.failed_dependencies import has_fallen_back
 from swarm_manager.core.orchestrate.stack_outcome import SUCCEEDED, request_of
 from swarm_manager.core.state.snapshot import View
 
@@ -81,10 +82,17 @@ def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
     if revision is None:
         return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has changed the stack since."
     if revision.outcome == StackRevision.OUTCOME_FAILED:
-        return FollowStatus.STATE_FAILED, f"{commit} was deployed, and its service {revision.failed_service} failed."
+        return FollowStatus.STATE_FAILED, _in_service(view, commit, revision.failed_service)
     if revision.outcome == StackRevision.OUTCOME_UNFINISHED:
         return FollowStatus.STATE_UPDATING, f"{commit} is deployed, and its services are being updated."
     return FollowStatus.STATE_CURRENT, f"The stack runs {short_commit(attempt)}."
+
+
+def _in_service(view: View, commit: str, name: str) -> str:
+    """Say where a commit has failed. The task's error is for those who may see the task."""
+    service = view.named(SERVICE, name)
+    outcome = ", which has its earlier release again" if service and has_fallen_back(view, service) else ""
+    return f"{commit} has failed in the service {name}{outcome}; 'swarm-cli service ps {name}' shows why."
 
 
 def _remedy(stack: str, state: FollowStatus.State.ValueType) -> Remedy | None:

@@ -8,7 +8,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 
 from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
-from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Stack, StackRevision
 from swarm_api.specs_pb2 import ServiceSpec
@@ -94,13 +94,16 @@ def way_back(view: View, service: Service) -> Remedy | None:
         return None
     if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
         return None
-    return Remedy(
-        action=f"Roll the stack {name_of(stack)} back to revision {worked.number}, or deploy a corrected version.",
-        cli=f"go back to revision {worked.number} with 'swarm-cli stack rollback {name_of(stack)}', "
-        "or deploy a corrected version",
-        rpc="RollbackStack",
-        target=name_of(stack),
-    )
+    name = name_of(stack)
+    action = f"Roll the stack {name} back to revision {worked.number}"
+    cli = f"go back to revision {worked.number} with 'swarm-cli stack rollback {name}'"
+    follow = view.named(STACK_FOLLOW, name)
+    if follow is None or follow.suspended:
+        action, cli = f"{action}, or deploy a corrected version.", f"{cli}, or deploy a corrected version"
+    else:
+        action = f"{action}, which stops further commits from being deployed. Or just push a correction."
+        cli = f"push a correction, or {cli}, which stops further commits from being deployed"
+    return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
 
 
 def _outcomes(

@@ -2,22 +2,27 @@
 
 from collections.abc import Iterator, Sequence
 
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.stack_follows_pb2 import FollowStatus
 
 from swarm_manager.core.follows.attempts import is_active
-from swarm_manager.core.follows.status import failure_of, revision_of, status_of
+from swarm_manager.core.follows.status import failure_of, resumption, revision_of, status_of
+from swarm_manager.core.orchestrate.spec_changes import is_switched_off
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import Finding, Scope, blame, found
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 
 _FAILED = "follow_failed"
 
 
 def follow_problems(view: View) -> Iterator[Finding]:
-    """Yield a problem for each failed commit, and for each repository that cannot be followed."""
+    """Yield a problem for each failed commit, and for each repository that is not followed."""
     for follow in view.stack_follows.values():
+        if follow.suspended and _runs(view, name_of(follow)):
+            yield found(_suspension(follow), Scope(STACK.noun, name_of(follow)), follow.id)
         if not is_active(view, follow):
             continue
         stack, status = name_of(follow), status_of(view, follow)
@@ -41,6 +46,21 @@ def follow_problems(view: View) -> Iterator[Finding]:
         for problem in problems:
             problem.severity = SEVERITY_WARNING  # what ran before still runs
             yield found(problem, Scope(STACK.noun, stack), follow.id)
+
+
+def _runs(view: View, stack: str) -> bool:
+    return not all(is_switched_off(service.spec) for service in members_of(view, SERVICE, stack))
+
+
+def _suspension(follow: StackFollow) -> Problem:
+    stack = name_of(follow)
+    return Problem(
+        kind="follow_suspended",
+        severity=SEVERITY_WARNING,
+        title=f"New commits for {stack} are not deployed",
+        reason=follow.suspended,
+        remedy=resumption(stack),
+    )
 
 
 def blame_failed_commits(view: View, problems: Sequence[Problem]) -> None:

@@ -17,6 +17,7 @@ from swarm_api.stack_follows_pb2 import FollowStackRequest, FollowStatus, SyncSt
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.follows.attempts import POLL_S, pause_s
+from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
@@ -277,6 +278,27 @@ async def test_a_persons_decision_stands_until_it_is_resumed(shop, decision):
     await shop.sync()
     await shop.poll()
     assert shop.version == "3"
+
+
+@pytest.mark.parametrize(("decision", "kinds"), [("stack rollback", ["follow_suspended"]), ("stop", [])])
+async def test_a_suspension_is_a_warning_while_the_stack_runs(shop, decision, kinds):
+    shop.head = "2"
+    await shop.poll()
+    await DECISIONS[decision](shop)
+    assert [problem.kind for problem, _ in follow_problems(shop.store.snapshot)] == kinds
+    assert alerts(shop) == []
+
+
+async def test_a_failed_commit_says_where_to_look_and_what_a_rollback_costs(shop):
+    judge(shop, StackRevision.OUTCOME_SUCCEEDED)
+    shop.head = "2"
+    await shop.poll()
+    judge(shop, StackRevision.OUTCOME_FAILED)
+    view = shop.store.snapshot
+    advice = way_back(view, view.named(SERVICE, "shop_web")).cli
+    assert advice.startswith("push a correction, or")
+    assert advice.endswith("which stops further commits from being deployed")
+    assert "'swarm-cli service ps shop_web' shows why" in (await shop.status()).reason
 
 
 async def test_a_dry_run_and_a_scale_suspend_nothing_and_a_manual_deploy_warns(shop):
