@@ -147,6 +147,7 @@ class Story:
         self.follow(f"{RESTORE_DETAILS}#the-quorum", self.n1)
         self.swarm.wait_ready(1, DEADLINE_S)
         self.follow(f"{RESTORE}#a-node", self.n1)
+        self.swarm.cli("node", "rm", "n2")  # soak_ssh.py has the way over ssh
         assert_has_the_data(self.n1)
 
     def lose_the_cluster(self):
