@@ -26,7 +26,7 @@ from testbed.apt import Apt
 from testbed.errors import RequirementMissing, TestbedError
 from testbed.images.catalogue import cache_folder, locked
 from testbed.layout import CHECKOUT
-from testbed.process import run
+from testbed.process import SLOWNESS_VARIABLE, run
 from testbed.roots import RELEASES
 
 DESCRIPTION = """\
@@ -90,7 +90,8 @@ def run_on(release: str, command: Sequence[str], memory_gib: int) -> int:
     kernel = _fetch(release)
     with tempfile.TemporaryDirectory(prefix="kernel-") as name:
         exchange = Path(name)
-        words = shlex.join(["env", "-i", *(f"{key}={value}" for key, value in os.environ.items()), *command])
+        variables = {**os.environ, SLOWNESS_VARIABLE: "10"}
+        words = shlex.join(["env", "-i", *(f"{key}={value}" for key, value in variables.items()), *command])
         script = _COMMAND.format(folder=shlex.quote(os.getcwd()), command=words, exchange=_EXCHANGE)
         (exchange / "command").write_text(script)
         qemu = [

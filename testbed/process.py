@@ -18,6 +18,10 @@ from typing import Self
 
 from testbed.errors import CommandFailed, NotReached
 
+#: On an emulated processor, this variable has the factor by which all time limits here are stretched.
+SLOWNESS_VARIABLE = "TESTBED_SLOWNESS"
+_SLOWNESS = float(os.environ.get(SLOWNESS_VARIABLE, "1"))
+
 # Keeps the handles of detached children: their end is watched through /proc, and a handle that is garbage
 # collected while its child lives would warn about it.
 _detached: list[subprocess.Popen[bytes]] = []
@@ -36,6 +40,7 @@ def run(
 
     `shown` is what errors call it, where its own words say too much.
     """
+    timeout_s *= _SLOWNESS
     words = [str(word) for word in argv]
     shown = shown or f"`{shlex.join(words)}`"
     try:
@@ -94,6 +99,7 @@ def spawn_detached(argv: Sequence[str | Path], log: Path, env: Mapping[str, str]
 
 def wait_until(probe: Callable[[], bool], what: str, timeout_s: float, period_s: float = 0.01) -> float:
     """Ask `probe` until it says yes; return the seconds that took, or raise NotReached naming `what`."""
+    timeout_s *= _SLOWNESS
     start = time.monotonic()
     while not probe():
         if time.monotonic() - start > timeout_s:

@@ -37,14 +37,14 @@ def test_a_task_finds_its_files_on_another_node(testbed):
     swarm.cli("volume", "create", *(f"--opt={option}" for option in options), "media")
     flags = ("--name=writer", "--detach", "--init", "--env=NODE={{.Node.Hostname}}", "--mount=src=media,dst=/media")
     swarm.cli("service", "create", *flags, "busybox:local", "sh", "-c", WRITE)
-    wait_until(visits, "the first task's line", 300, period_s=2)
+    wait_until(visits, "the first task's line", 60, period_s=2)
     (first,) = visits()
 
-    swarm.cli("node", "update", "--availability", "drain", first, timeout_s=300)
-    wait_until(lambda: len(visits()) > 1, "the second task's line", 300, period_s=2)
+    swarm.cli("node", "update", "--availability", "drain", first)
+    wait_until(lambda: len(visits()) > 1, "the second task's line", 60, period_s=2)
     assert sorted(visits()) == [node.name for node in nodes]
 
-    swarm.cli("service", "rm", "writer", timeout_s=300)
-    swarm.wait(lambda: not any(node.engine.containers() for node in nodes), "the containers to go", 300)
-    swarm.cli("volume", "rm", "media", timeout_s=300)
+    swarm.cli("service", "rm", "writer")
+    swarm.wait(lambda: not any(node.engine.containers() for node in nodes), "the containers to go", 60)
+    swarm.cli("volume", "rm", "media")
     assert len(visits()) == 2  # the server's files are not the cluster's to delete
