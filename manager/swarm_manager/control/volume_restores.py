@@ -44,7 +44,12 @@ class RestorePlace(NamedTuple):
 
 def volume_to_restore(view: View, name: str) -> Volume:
     """Return the volume of this name or id; if there is none, a new one that is not stored yet."""
-    if view.referred_to(VOLUME, name) is not None or not grants(view).may("create", VOLUME.noun, name):
+    is_service_and_path = ":/" in name
+    if (
+        is_service_and_path
+        or view.referred_to(VOLUME, name) is not None
+        or not grants(view).may("create", VOLUME.noun, name)
+    ):
         return find(view, VOLUME, name)
     check_spec(spec := VolumeSpec(annotations=Annotations(name=name)))
     return Volume(id=new_id(), spec=spec)

@@ -1,6 +1,8 @@
 """People see and name an anonymous volume as its service and path. Scripts keep the engine's digits."""
 
 import json
+import shutil
+import tempfile
 
 import pytest
 from swarm_api.backup_state_pb2 import BackupSeries
@@ -37,6 +39,14 @@ def test_tables_have_service_and_path_and_scripts_the_digits(swarm):
 def test_commands_take_either_name(swarm, written, name):
     (volume,) = json.loads(swarm("volume", "inspect", "--format", "json", written).out)
     assert volume["spec"]["annotations"]["name"] == name
+
+
+def test_a_restore_takes_service_and_path_too(swarm, tmp_path):
+    archive = shutil.make_archive(tmp_path / "backup", "gztar", tempfile.mkdtemp(dir=tmp_path))
+    by_name, by_digits = (swarm("volume", "restore", name, archive).err for name in ("app:/data", FIRST))
+    assert "app.1" in by_name
+    assert by_name == by_digits
+    assert "no volume 'app:/other'" in swarm("volume", "restore", "app:/other", archive).err
 
 
 def test_a_refusal_names_service_and_path(swarm):
