@@ -23,7 +23,10 @@ WRITE = "echo $NODE >>/media/visits; exec sleep 100000"
 
 def test_a_task_finds_its_files_on_another_node(testbed):
     subprocess.run(["modprobe", "-a", "nfsd", "nfsv4"], check=True)
-    *nodes, server = testbed.up(3)
+    *nodes, server = testbed.up(3, engines=False)
+    for node in nodes:
+        node.engine.containerd_root.mkdir()  # dockerd would give a containerd of its own only 15 s to start
+        node.engine.start()
     catalogue.load(nodes, ["busybox:local"])
     server.run(["sh", "-ec", SERVE, "sh", *(node.address for node in nodes)])
     swarm = Swarm(nodes, managers=1)
