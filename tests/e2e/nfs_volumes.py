@@ -2,6 +2,8 @@
 
 import subprocess
 
+import pytest
+
 from testbed.images import catalogue
 from testbed.process import wait_until
 from testbed.swarm import Swarm
@@ -21,6 +23,7 @@ echo 2 >/proc/fs/nfsd/threads
 WRITE = "echo $NODE >>/media/visits; exec sleep 100000"
 
 
+@pytest.mark.timeout(3000)
 def test_a_task_finds_its_files_on_another_node(testbed):
     subprocess.run(["modprobe", "-a", "nfsd", "nfsv4"], check=True)
     *nodes, server = testbed.up(3, engines=False)

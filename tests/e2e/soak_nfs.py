@@ -9,7 +9,4 @@ from tests.e2e.soak_kernels import run_on
 
 @pytest.mark.timeout(3600)
 def test_nfs_volumes() -> None:
-    assert (
-        run_on("bookworm", sys.executable, "-m", "pytest", "--tb=short", "--timeout=3000", "tests/e2e/nfs_volumes.py")
-        == 0
-    )
+    assert run_on("bookworm", sys.executable, "-m", "pytest", "--tb=short", "tests/e2e/nfs_volumes.py") == 0
