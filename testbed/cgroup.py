@@ -141,6 +141,13 @@ class HostCgroup:
             else:
                 (self._top / "freezer.state").write_text("THAWED")
 
+    def thaw_containers(self) -> None:
+        """Let paused containers run again. On v1 they would outlast a kill."""
+        if not is_v2():
+            for group in _subgroups(self._top / "containers"):
+                with contextlib.suppress(FileNotFoundError):
+                    (group / "freezer.state").write_text("THAWED")
+
     def frozen(self) -> bool:
         try:
             if is_v2():

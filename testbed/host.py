@@ -295,6 +295,7 @@ class Host:
             pids = self.cgroup.all_pids()
             for pid in pids:
                 send_signal(pid, signal.SIGKILL)
+            self.cgroup.thaw_containers()
             return not pids
 
         wait_until(all_dead, f"the end of {self.name}'s processes", timeout_s=20)

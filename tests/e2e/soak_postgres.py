@@ -162,7 +162,7 @@ def test_empty_members_wait_while_the_others_are_silent(example):
     for host, other in others:
         host.run(["docker", "pause", other])
     for host, service in founders:
-        inside(host, service, "sh", "-c", "mv /data/* /data/.lost")
+        inside(host, service, "sh", "-c", "mkdir /data/.lost && mv /data/* /data/.lost")
         host.run(["docker", "kill", container(host, service)], check=False)
 
     def are_waiting():
