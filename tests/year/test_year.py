@@ -33,7 +33,7 @@ _BOUNDS = {
 }
 
 
-@pytest.mark.long
+@pytest.mark.soak
 @pytest.mark.timeout(600)  # it computes for half a minute, of which a busy machine makes several
 def test_nothing_grows_or_expires_in_a_year_with_work_every_two_weeks(tmp_path):
     grown = _growth(_live_a_year(tmp_path, work_every_days=14, stop_every_hours=14 * 24))

@@ -115,6 +115,7 @@ def test_no_backup_counts_that_went_to_another_place(shop, swarm, tmp_path):
     assert list(shop.series.records) == records
 
 
+@pytest.mark.soak
 def test_a_backup_after_a_lost_pack_is_whole(shop):
     shop.largest_pack.unlink()
     shop.back_up()

@@ -76,7 +76,7 @@ def check_end(cluster: SimulatedCluster, request: DeployStackRequest) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("lost", ["leader", "n1", "n2"])
+@pytest.mark.parametrize("lost", ["leader", "n1", pytest.param("n2", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("files", [(FIRST,), (FIRST, SECOND)], ids=["create", "update"])
 def test_a_fault_after_each_step(
     files: tuple[str, ...], lost: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
