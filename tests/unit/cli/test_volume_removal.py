@@ -19,7 +19,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_volume_data import archive, files, nodes  # noqa: F401 - a fixture
 from tests.unit.nodes_with_volumes import NodesWithVolumes
 from tests.unit.previous_release import set_cluster_version
-from tests.unit.served_cluster import ServedCluster, in_background
+from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
 # ruff: noqa: F811 - the fixture
 
@@ -111,9 +111,12 @@ def test_a_deferred_deletion_frees_the_name_and_takes_only_the_old_data(cluster,
         cluster.put(later)
         kept["n2"] = ["old"]
 
-    cluster.core.cut_off.clear()
+    def come_back():
+        cluster.core.cut_off.clear()
+        cluster.core.put(returned)
+
     returned.status.state = NODE_STATE_READY
-    cluster.put(returned)
+    on_loop(come_back)  # as one step, or the remover may find a connected node that has not had its assignments
     cluster.freeze_node("n2", frozen=False)
     list(cluster.removers.values())[-1].result(60)
     assert (files(nodes), len(cluster.snapshot.volumes), cluster.running("shop_db")) == (kept, 1, [task])
