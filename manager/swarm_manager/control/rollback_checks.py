@@ -22,13 +22,13 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Add the warnings to the reply of a write or a dry run."""
     if not isinstance(reply, ChangeServicesResponse | DeployStackResponse | UpdateServiceResponse):
         return
+    if isinstance(reply, DeployStackResponse) and not changes.is_rollback:
+        return  # a file says which versions belong together
     written = (change for change in changes.change_set.changes if change.kind == SERVICE.number and not change.delete)
     services = [change.object.service for change in written]
     after = state_after(view, changes.change_set)
-    if changes.is_rollback:
-        reply.warnings.extend(islice(_about_rollback(view, after, services), _MAX_WARNINGS))
-    elif not isinstance(reply, DeployStackResponse):  # a file says which versions belong together
-        reply.warnings.extend(islice(_about_restarts(view, after, services), _MAX_WARNINGS))
+    about = _about_rollback if changes.is_rollback else _about_restarts
+    reply.warnings.extend(islice(about(view, after, services), _MAX_WARNINGS))
 
 
 def _about_rollback(before: View, after: View, services: list[Service]) -> Iterator[str]:

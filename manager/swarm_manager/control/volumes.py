@@ -133,7 +133,8 @@ def require_known_volumes(view: View, names: Collection[str]) -> None:
     for name in names:
         if (volume := view.named(VOLUME, name)) is not None and sees(view)(volume):
             refuse_removed(volume)
-    for name in unknown_volumes(view, names):
+    if unknown := unknown_volumes(view, names):
+        name = unknown[0]
         raise RefusedError(
             f"The cluster does not know the external volume {name}",
             Remedy(

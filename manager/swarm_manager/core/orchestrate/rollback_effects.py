@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import Mount
 
@@ -24,7 +25,8 @@ def own_volumes(service: Service) -> set[str]:
     """Return the names of the service's volumes that a node would make empty if it lacked them."""
     mounts = () if service.pending_delete else service.spec.task.container.mounts
     named = (mount for mount in mounts if mount.type == Mount.TYPE_VOLUME and mount.source)
-    return {mount.source for mount in named if mount.volume_driver in ("", "local") and not mount.volume_driver_opts}
+    local = (mount for mount in named if mount.volume_driver in LOCAL_VOLUME_DRIVERS)
+    return {mount.source for mount in local if not mount.volume_driver_opts}
 
 
 def released_dependents(before: View, after: View, service: Service) -> Iterator[Service]:
