@@ -23,6 +23,7 @@ from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.orchestrate import volume_moves
 from swarm_manager.core.orchestrate.data_search import answered, questions
+from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Outcome
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
@@ -54,6 +55,9 @@ class _Store(MemoryStore):
 
     def apply(self, change_set: ChangeSet) -> Outcome:
         change_set.proposed_at.CopyFrom(self._world.now)
+        change_set.schema_version = max(
+            change_set.schema_version, schema_of(self.snapshot.cluster)
+        )  # as the store does
         return self._world.submit(change_set)
 
 
