@@ -1,6 +1,7 @@
 """A slot whose update has failed takes its old release again, unless the new one has run on its data."""
 
 import pytest
+from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_SHUTDOWN
 from swarm_manager.core.state.status import merge_reports
 
@@ -33,6 +34,20 @@ def test_a_new_leader_finishes_the_fallback(committed):
     stage.cluster.plan_and_die(committed)
     stage.play("run 10")
     assert stage.images() == ["app:1"]
+
+
+@pytest.mark.parametrize(("works_for_s", "images"), [(30, ["app:1"]), (7, [])], ids=["works again", "just started"])
+def test_a_release_that_has_crashed_twice_returns_only_if_it_worked_again(works_for_s, images):
+    stage = Staged(f"nodes n1; create web; run 40; end web.1; run 40; end web.1; run {works_for_s}")
+    stage.play("broken app:2; update web image=app:2; run 10")
+    assert stage.images() == images
+
+
+def test_the_old_release_returns_after_more_bad_ones_than_the_history_keeps():
+    stage = Staged("nodes n1; create web; run 1")
+    for number in range(2, SERVICE_HISTORY_LIMIT + 4):
+        stage.play(f"broken app:{number}; update web image=app:{number}; run 10")
+        assert stage.images() == ["app:1"]
 
 
 def test_old_code_does_not_get_data_on_which_the_new_release_has_run():

@@ -94,9 +94,15 @@ def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, i
         return Fallback(release=old.fallback.release, data=data)
     own = (task for task in slot.tasks.values() if not reconciler.differs_from(old)(task))
     has_worked = old.falls_back or (any(map(was_proven, own)) and old.status.state != TASK_STATE_COMPLETE)
-    if is_broken or not has_worked or not reconciler.is_held(old):
+    if not has_worked or not reconciler.is_held(old) or (is_broken and not _works_again(reconciler, old)):
         return None
     return Fallback(release=reconciler.release_of(old), data=data)
+
+
+def _works_again(reconciler: ServiceReconciler, task: Task) -> bool:
+    """Say whether the task of a slot that was failing has been proven for as long as an update asks of a new one."""
+    monitored_until_ns = monitored_since_ns(task) + monitor_ns(reconciler.service)
+    return reconciler.is_running(task) and monitored_until_ns <= reconciler.txn.now_ns
 
 
 def fallen_dependency(reconciler: ServiceReconciler) -> str:
