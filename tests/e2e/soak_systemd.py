@@ -37,7 +37,9 @@ def opened(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Week:
     premises.hosts[0].copy_in(Path(__file__).with_name("witness"))
     in_parallel(lambda machine: machine.path(NOTES).parent.mkdir(), premises.hosts)
     premises.hosts[0].shell("cd witness; swarm-cli up")
-    return Week(premises)
+    week = Week(premises)
+    week.shop.cli("backups", "run")  # so that the judge has some to look for at any minute of the hour
+    return week
 
 
 @pytest.fixture

@@ -13,10 +13,15 @@ from tests.e2e.installing import Node
 from tests.e2e.week.premises import Premises
 
 _RELEASE = "trixie"
+_BACKUPS = "/srv/backups"
 
 
 class DebianPremises(Premises):
     """Its engines have live-restore, and its backups go to the first machine over SFTP."""
+
+    @property
+    def target(self) -> Path:
+        return self.hosts[0].path(_BACKUPS)
 
     def share(self, folder: Path) -> None:
         for machine in self.powered():
@@ -34,7 +39,7 @@ class DebianPremises(Premises):
             ssh-keygen -q -t ed25519 -N '' -f backup-key
             cat backup-key.pub >>/etc/ssh/authorized_keys
             echo a week in the shop >passphrase
-            swarm-cli backup-target add offsite sftp://root@{first.address}/srv/backups --passphrase-file passphrase \\
+            swarm-cli backup-target add offsite sftp://root@{first.address}{_BACKUPS} --passphrase-file passphrase \\
                 --ssh-key-file backup-key --host-key-file /etc/ssh/ssh_host_ed25519_key.pub
         """)
 

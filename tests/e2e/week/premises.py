@@ -37,7 +37,6 @@ class Premises:
     def __init__(self, testbed: Testbed, folder: Path, nodes: int = 3, managers: int = 3) -> None:
         self.testbed = testbed
         self.folder = folder
-        self.target = folder / "target"
         self.passphrase = folder / "passphrase"
         *self.hosts, self.outside = self._new_hosts(nodes, _IMAGES)
         self._name_stand_ins(self.hosts)
@@ -45,6 +44,11 @@ class Premises:
         self.swarm.form()
         self.swarm.cli("cluster", "update", "--node-down-after", "15s")  # a busy machine is no lost one
         self._add_backup_target()
+
+    @property
+    def target(self) -> Path:
+        """Where we find the files of the backup target."""
+        return self.folder / "target"
 
     def replace(self, lost: Host) -> None:
         """Have a blank machine join in the place of a destroyed one."""
