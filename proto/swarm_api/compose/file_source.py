@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Protocol
 
@@ -147,14 +148,24 @@ class MemoryFiles(FileSource):
     def add(self, name: str, file: MemoryFile) -> None:
         """Add a file or a folder.  Raises ComposeError when its path is taken."""
         path, is_folder = self._absolute(self.with_home(name)), name.endswith("/")
-        if any(place in self._files for place in (path, *path.parents)) or (path in self._folders and not is_folder):
+        places = self._up_to_listed(path)
+        if any(place in self._files for place in places) or (path in self._folders and not is_folder):
             raise ComposeError(f"The path {name!r} is given twice, or as both a file and a folder; send it once.")
         if is_folder:
             self._folders.setdefault(path, set())
         else:
             self._files[path] = file
-        for inner, outer in zip((path, *path.parents), path.parents, strict=False):
+        for inner, outer in pairwise(places):
             self._folders.setdefault(outer, set()).add(inner.name)
+
+    def _up_to_listed(self, path: Path) -> list[Path]:
+        """Return the path and its parents, up to the first that a folder lists. All above that one are folders."""
+        places = [path]
+        for outer in path.parents:
+            if places[-1].name in self._folders.get(outer, ()):
+                break
+            places.append(outer)
+        return places
 
     def discard(self, name: str) -> None:
         """Take a file away, if there is one."""
@@ -174,6 +185,8 @@ class MemoryFiles(FileSource):
             self.add(str(path), deployed)
 
     def _absolute(self, path: str | Path) -> Path:
+        if isinstance(path, Path) and path.is_absolute() and ".." not in path.parts:
+            return path  # parsing it again would be most of the work on a large folder
         return Path(os.path.normpath(self._folder / path))
 
     def as_written(self, message: str) -> str:
