@@ -134,6 +134,16 @@ def test_a_python_without_the_calls_of_linux(monkeypatch: pytest.MonkeyPatch) ->
     assert [check.result for check in found if "lacks os.pidfd_open" in check.finding] == [FAILURE]
 
 
+@pytest.mark.parametrize(("version", "warnings"), [("2.6.12-1+deb12u1", 1), ("3.0.11-1", 0)])
+def test_a_haproxy_that_hides_a_cut_answer(tmp_path, monkeypatch, version, warnings):
+    (tmp_path / "haproxy").write_text(f"#!/bin/sh\necho HAProxy version {version}\n")
+    (tmp_path / "haproxy").chmod(0o755)
+    monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    found = system.programs(Machine(Config(), False, cluster=ClusterFacts(proxy_ports=[80])))
+    assert [check.result for check in found if "HAProxy 2.6" in check.finding] == [WARNING] * warnings
+
+
 def test_an_engine_without_git(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
     for program in ("nft", "iptables", "ip", "dockerd"):
