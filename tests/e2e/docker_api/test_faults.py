@@ -49,6 +49,8 @@ def powered_off(testbed: Testbed, swarm: Swarm, host: Host) -> Iterator[None]:
     finally:
         testbed.power_on(host)
         swarm.wait_ready()
+        if host in swarm.managers:  # its worker can be ready before its manager serves Docker's API
+            swarm.wait(lambda: Docker(host).attempt("ps").returncode == 0, f"Docker's API on {host.name}", 60)
 
 
 def test_bodies_that_are_cut_short_or_endless_create_nothing(docker: Docker) -> None:
