@@ -46,6 +46,7 @@ class Reconfigure:
 
     task: Task
     container_id: str
+    is_attached: bool = False  # a client waits for the output of this very container
 
 
 @dataclass(frozen=True, slots=True)

@@ -275,7 +275,7 @@ class FetchAdvanced:
 
 @dataclass(frozen=True, slots=True)
 class UserConnected:
-    """The user of a one-off task is connected to its container, which can start now."""
+    """A user is connected to the container. A one-off task can start now, and no container may be replaced."""
 
     task_id: str
 

@@ -203,7 +203,7 @@ def _follow_runs(record: TaskRecord, container: Container, context: NodeContext)
     elif record.run.spec_version != task.spec_version.index:
         if not (waiting := _missing_network(record, context)):
             record.current_step, record.step_version = Step.RECONFIGURE, task.spec_version.index
-            record.pending_effects.append(Reconfigure(task, container.id))
+            record.pending_effects.append(Reconfigure(task, container.id, record.has_user))
     elif standalone.is_due(record):
         waiting = _missing_requirement(record, context) or _busy_data(record, context) or wait_for_manager(record)
         if not waiting and _may_start(record, context):

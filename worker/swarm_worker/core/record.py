@@ -73,7 +73,7 @@ class TaskRecord:
     failure: StepDeferred | StepRefused | None = None  # the latest one of a step that is being tried again
     failures: int = 0  # in a row
     half_made: bool = False  # a container that an earlier process did not finish: remove it and create another
-    has_user: bool = False  # of a one-off task: its user is connected
+    has_user: bool = False  # of a one-off task or a standalone container: a user has connected to it
     started: bool = False  # a start was requested: there will be no second container
     process_ended: bool = False  # whatever the engine says so far
     ends_with_machine: bool = False  # it ran when the machine began to shut down

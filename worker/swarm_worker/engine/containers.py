@@ -133,7 +133,7 @@ class DockerRuntime:
         container = parse.container(inspected)
         return self._watch.volumes.add(container, inspected) if self._watch else container
 
-    def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
+    def reconfigure(self, order: CreateOrder, container_id: str, *, is_attached: bool = False) -> Container:
         """See `Runtime.reconfigure`."""
         names = self._docker_names(order)
         with self._api.call(LONG_TIMEOUT_S) as client:
@@ -141,7 +141,7 @@ class DockerRuntime:
             container = parse.container(inspected)
             is_new = container.phase is Phase.CREATED and any(in_place.network_changes(inspected, order, names))
             is_untouched = is_new and not client.diff(container_id) and not split_by_data(inspected)[0]
-        if is_untouched:  # only a new container gets the nodes' resolvers
+        if is_untouched and not is_attached:  # only a new container gets the nodes' resolvers
             self.remove(container_id)
             return self.create(order)
         with _retried_without_network():

@@ -162,6 +162,8 @@ class CommandRpcs(ContainerRpcs):
             Input(inputs, writer, partial(containers.resize, self._engine, container_id), start),
             ReadAhead(reader, partial(self._still_runs, container_id)) as printed,
         ):
+            if not self._record(start.task_id).task.spec.one_off:  # only `begin` starts that
+                self._tasks.post(UserConnected(start.task_id))
             yield ProcessOutput(started=True)
             async for output in outputs(printed, terminal=found.has_terminal):
                 yield output

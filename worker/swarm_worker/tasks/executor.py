@@ -149,8 +149,8 @@ class TaskExecutor:
             case effects.Inspect(task_id, container_id):
                 inspected = self._run_in(self._starts, self._runtime.inspect, container_id)
                 return await _outcome(task_id, Step.INSPECT, inspected)
-            case effects.Reconfigure(task, container_id):
-                return await _outcome(task.id, Step.RECONFIGURE, self._reconfigure(task, container_id))
+            case effects.Reconfigure(task):
+                return await _outcome(task.id, Step.RECONFIGURE, self._reconfigure(effect))
             case effects.RunHooks(task_id, container_id, hooks, before_stop):
                 return HooksEnded(task_id, before_stop, await self._run_hooks(container_id, hooks))
             case effects.Signal(task_id, container_id, signal):
@@ -337,8 +337,11 @@ class TaskExecutor:
             self._starts, fill_folders, task, node, lambda key: self._content(key).data, self._runtime.volume_folder
         )
 
-    async def _reconfigure(self, task: Task, container_id: str) -> Container:
-        return await self._run_in(self._starts, self._runtime.reconfigure, await self._renew_files(task), container_id)
+    async def _reconfigure(self, effect: effects.Reconfigure) -> Container:
+        order = await self._renew_files(effect.task)
+        return await self._run_in(
+            self._starts, lambda: self._runtime.reconfigure(order, effect.container_id, is_attached=effect.is_attached)
+        )
 
     async def _renew_files(self, assigned: Task) -> CreateOrder:
         """Check and provide again what a container mounts: any time may have passed since it was created."""

@@ -142,8 +142,8 @@ class Runtime(Protocol):
     def inspect(self, container_id: str) -> Container:
         """Return the container as it is now."""
 
-    def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
-        """Give it the task's networks and limits. One that was never started or written to may be replaced."""
+    def reconfigure(self, order: CreateOrder, container_id: str, *, is_attached: bool = False) -> Container:
+        """Give it the task's networks and limits. A new one that is unused and unchanged may be replaced."""
 
     def start_hook(self, container_id: str, hook: Hook) -> str:
         """Start the hook's command in a running container; returns an id for `hook_exit_code`."""
