@@ -167,9 +167,10 @@ def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, 
     registry.set_password("second-password")
     project.write("n3", image=image)
     project.cli("up -d")
-    refusal = f"refuses the login of {USER}: run 'swarm-cli registry login"
-    swarm.wait(lambda: refusal in project.cli("ps -a --format json").stdout, "the refusal", 90)
-    assert project.read("/version") == {"n2": "old"}
+    if not swarm.hosts[1].engine.has_containerd_store():  # where a running task's image keeps its digest, for n3
+        refusal = f"refuses the login of {USER}: run 'swarm-cli registry login"
+        swarm.wait(lambda: refusal in project.cli("ps -a --format json").stdout, "the refusal", 90)
+        assert project.read("/version") == {"n2": "old"}
     assert project.login(registry, "second-password").returncode == 0
     project.cli("up -d")
     swarm.wait(lambda: project.read("/version") == {"n3": "old"}, "the pinned image on another node", 120)
