@@ -33,7 +33,8 @@ def calls_in(work: Callable[[], object], name: str = "") -> int:
     """Count the calls of Python functions whose names begin with `name`."""
     profile = cProfile.Profile(builtins=False)
     profile.runcall(work)
-    return sum(entry.callcount for entry in profile.getstats() if entry.code.co_name.startswith(name))
+    in_python = [entry for entry in profile.getstats() if not isinstance(entry.code, str)]  # 3.14 lists built-in ones
+    return sum(entry.callcount for entry in in_python if entry.code.co_name.startswith(name))
 
 
 def proxy(http_port: int = 80) -> Assignment:
