@@ -11,6 +11,7 @@ from typing import Any
 
 from swarm_api.addresses import split_address
 from swarm_api.files.atomic_file import write_private
+from swarm_api.files.presence import is_there
 from swarm_api.naming import ROLE_MANAGER
 
 NODE_FILE_NAME = "node.json"
@@ -90,7 +91,7 @@ class NodeFile:
     @staticmethod
     def exists(folder: Path) -> bool:
         """Whether this machine is a node, however damaged its file may be."""
-        return (folder / NODE_FILE_NAME).exists()
+        return is_there(folder / NODE_FILE_NAME)
 
     @staticmethod
     def remove(folder: Path) -> None:

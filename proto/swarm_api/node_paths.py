@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_api.defaults import RUN_DIR, STATE_DIR
+from swarm_api.files.presence import is_there
 
 RESOLV_CONF = Path("/etc/resolv.conf")  # the machine's own
 CERTIFICATE_FILE_NAME, KEY_FILE_NAME = "node.crt", "node.key"  # in `node_dir`
@@ -173,7 +174,7 @@ class NodePaths:
 
         Empty when there are no such data.
         """
-        if not self.raft_dir.exists() or not any(self.raft_dir.iterdir()):
+        if not is_there(self.raft_dir) or not any(self.raft_dir.iterdir()):
             return ""
         return (
             f"{self.raft_dir} holds the data of a manager already: move {self.manager_dir} away first, or delete it "
@@ -187,7 +188,7 @@ class NodePaths:
         """
         self.members_file.unlink(missing_ok=True)
         self.bootstrap_file.unlink(missing_ok=True)
-        if self.new_raft_dir.exists():
+        if is_there(self.new_raft_dir):
             shutil.rmtree(self.new_raft_dir)
 
 

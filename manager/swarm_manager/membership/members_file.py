@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Sequence
 
 from swarm_api.files.atomic_file import write_private
+from swarm_api.files.presence import is_there
 
 from swarm_manager.config import Settings
 from swarm_manager.errors import StartError
@@ -32,7 +33,7 @@ def load_members(settings: Settings) -> tuple[tuple[Member, ...], bool] | None:
         data = json.loads(path.read_bytes())
         return tuple(Member(*entry) for entry in data["members"]), bool(data["joining"])
     except FileNotFoundError:
-        if settings.raft_dir.exists() and any(settings.raft_dir.iterdir()):
+        if is_there(settings.raft_dir) and any(settings.raft_dir.iterdir()):
             raise StartError(
                 f"{path} is missing though {settings.raft_dir} holds data: restore it, or demote this manager, move "
                 "the data away and promote it again"

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from swarm_api.files.atomic_file import sync_folder, write_private
+from swarm_api.files.presence import is_there
 from swarm_api.security.identity import utc_now
 
 from swarm_manager.config import Settings
@@ -61,11 +62,11 @@ def finish_swap(settings: Settings) -> None:
     making, following = _making(settings), settings.new_raft_dir
     if making.exists():
         shutil.rmtree(making)
-    if _superseded_mark(settings).exists():
+    if is_there(_superseded_mark(settings)):
         settings.members_file.unlink(missing_ok=True)  # first: without data, it must not start as the member it was
         _move_aside(settings)
         _superseded_mark(settings).unlink()
-    if following.exists():
+    if is_there(following):
         _move_aside(settings)
         following.rename(settings.raft_dir)
         sync_folder(settings.raft_dir.parent)
@@ -78,7 +79,7 @@ def set_aside(settings: Settings) -> None:
 
 
 def _move_aside(settings: Settings) -> None:
-    if settings.raft_dir.exists():
+    if is_there(settings.raft_dir):
         settings.raft_dir.rename(settings.raft_dir.with_name(f"raft.before-{utc_now():%Y%m%dT%H%M%S.%f}"))
         sync_folder(settings.raft_dir.parent)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 from swarm_api.files.atomic_file import write_private
+from swarm_api.files.presence import is_there
 from swarm_api.objects_pb2 import Cluster, ObjectKind
 from swarm_api.store_pb2 import ChangeSet
 
@@ -27,7 +28,7 @@ class BootstrapFile:
 
     def exists(self) -> bool:
         """Whether the file exists."""
-        return self._path.exists()
+        return is_there(self._path)
 
     def save(self, changes: ChangeSet) -> None:
         """Write the file durably; raises OSError."""

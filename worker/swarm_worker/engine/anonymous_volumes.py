@@ -18,6 +18,7 @@ from pathlib import Path
 
 from swarm_api import naming
 from swarm_api.files.machine_files import on_machine
+from swarm_api.files.presence import is_there
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
 from swarm_api.spec.host_paths import canonical, is_below
 
@@ -47,7 +48,7 @@ class _Candidate:
     def look(self) -> AnonymousVolume:
         mark = self.folder.with_name(_MARK)
         try:
-            has_data = mark.exists() or any(map(self._is_written, _files(self.folder, self.mount_points)))
+            has_data = is_there(mark) or any(map(self._is_written, _files(self.folder, self.mount_points)))
         except OSError:  # in doubt, it is not deleted
             has_data = True
         if has_data:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import cached_property
 
 from swarm_api.files.machine_files import on_machine, real_path
+from swarm_api.files.presence import is_there
 from swarm_api.node_volumes_pb2 import (
     IdentifyDataRequest,
     IdentifyDataResponse,
@@ -81,6 +82,6 @@ def _inspect_paths(paths: Iterable[str]) -> MountSources:
 def _may_exist(path: str) -> bool:
     """A failing disk says nothing about the path, and a deploy must not make the folder on another node for that."""
     try:
-        return on_machine(path).exists()
+        return is_there(on_machine(path))
     except OSError as error:
         return error.errno in (errno.EIO, errno.ESTALE)

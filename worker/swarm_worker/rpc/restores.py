@@ -22,6 +22,7 @@ from weakref import WeakValueDictionary
 from swarm_api.backup_restore_state_pb2 import LoadedVolume
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.files.machine_files import on_machine
+from swarm_api.files.presence import is_there
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
@@ -272,7 +273,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             if not restore.request.is_test:
                 await self._swap(restore, scratches, journal)
         finally:
-            if not journal.exists():  # else old files are among these, and the next worker puts them back
+            if not is_there(journal):  # else old files are among these, and the next worker puts them back
                 await _on_thread(_clear, list(scratches.values()))
 
     async def _fill_scratch(self, restore: _Restore, name: str, scratches: dict[str, Scratch]) -> None:

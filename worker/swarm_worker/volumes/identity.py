@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.files.machine_files import on_machine
+from swarm_api.files.presence import is_there
 from swarm_api.ids import new_id
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.types_pb2 import FoundData
@@ -31,7 +32,7 @@ def identify_volume(name: str, folder: str, cluster_id: str, prefix: str = "") -
         # Otherwise it is a plugin's, or the engine is on another machine.
         if folder.endswith(f"/volumes/{name}/_data") and on_machine(Path(folder).parents[1]).exists():
             files = on_machine(Path(folder).parent) / "_data"
-            if not files.exists():
+            if not is_there(files):
                 return FoundData(name=name)
             mark = files.with_name(f"raftswarm.{quote(cluster_id, safe='')}")
             with suppress(FileExistsError):

@@ -14,6 +14,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from swarm_api.files.atomic_file import sync_folder
+from swarm_api.files.presence import is_there
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
 
@@ -54,7 +55,7 @@ def content_of(path: str, data: bytes) -> str:
 
 def is_untouched(folder: Path) -> bool:
     """Say whether the volume was filled with a project's files, and no write has been found since."""
-    return folder.with_name(LIST_NAME).exists() and not folder.with_name(_WRITTEN).exists()
+    return is_there(folder.with_name(LIST_NAME)) and not is_there(folder.with_name(_WRITTEN))
 
 
 def mark_written(folder: Path) -> None:
@@ -177,5 +178,5 @@ def may_be_deleted(folder: Path) -> bool:
     if any(folder.parent.glob("raftswarm.*")):  # see identity.py
         return False
     if not is_untouched(folder):
-        return not folder.with_name(_WRITTEN).exists() and not any(folder.iterdir())
+        return not is_there(folder.with_name(_WRITTEN)) and not any(folder.iterdir())
     return not FolderVolume("", folder).is_written()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import structlog
 from swarm_api.files.atomic_file import sync_folder
+from swarm_api.files.presence import is_there
 from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.libc import checked, libc
@@ -84,7 +85,7 @@ class Staging:
 
     def publish(self) -> None:
         """Make the files the volume's, which has to be empty; nothing happens if they are already."""
-        if self._files.exists():
+        if is_there(self._files):
             self._files.rename(self._data)
 
     def exchange(self) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import structlog
 from swarm_api.files.atomic_file import sync_folder, write_private
+from swarm_api.files.presence import is_there
 
 from swarm_worker.volumes.entry_swap import swap_entries, undo_entry_swap
 from swarm_worker.volumes.staging import Staging
@@ -52,14 +53,14 @@ def undo_swaps(journals: Path) -> bool:
 
 def _undo(journal: Path) -> None:
     noted = json.loads(journal.read_bytes())
-    for mark in filter(Path.exists, map(Path, noted["marks"])):
+    for mark in filter(is_there, map(Path, noted["marks"])):
         mark.unlink()
         sync_folder(mark.parent)
     for data, private, new_inode in noted["folders"]:
         staging = Staging(Path(data), Path(private).name, Path(private).parent)
         if staging.is_inside:
             undo_entry_swap(staging)
-        elif staging.files.exists() and staging.data.exists() and staging.data.stat().st_ino == new_inode:
+        elif is_there(staging.files) and is_there(staging.data) and staging.data.stat().st_ino == new_inode:
             staging.exchange()
             staging.sync_name()
     journal.unlink()

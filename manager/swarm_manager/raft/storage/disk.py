@@ -73,7 +73,8 @@ class LocalDisk:
             leftover.unlink()
 
     def names(self) -> list[str]:
-        return sorted(path.name for path in self._folder.iterdir() if path.is_file() and path.name != "lock")
+        with os.scandir(self._folder) as entries:  # from Python 3.14 on, `Path.is_file` hides a disk's errors
+            return sorted(entry.name for entry in entries if entry.is_file() and entry.name != "lock")
 
     def read(self, name: str) -> bytes:
         return (self._folder / name).read_bytes()

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from swarm_api.files.atomic_file import write_private
+from swarm_api.files.presence import is_there
 
 from swarm_worker.net.errors import KeyFileError
 
@@ -52,7 +53,7 @@ class OverlayKeys:
 
     def _load(self) -> list[X25519PrivateKey]:
         try:
-            lines = self._file.read_bytes().split() if self._file.exists() else []
+            lines = self._file.read_bytes().split() if is_there(self._file) else []
             return [X25519PrivateKey.from_private_bytes(b64decode(line, validate=True)) for line in lines]
         except OSError as error:
             raise KeyFileError(f"The file {self._file} cannot be read: {error.strerror}.") from error

@@ -1,0 +1,55 @@
+"""A file on a failing disk does not count as missing, on any Python."""
+
+import errno
+import os
+from pathlib import Path
+
+import pytest
+from swarm_api.files.presence import is_there
+from swarm_api.node_file import NodeFile
+from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_worker.volumes.identity import identify_volume
+from swarm_worker.volumes.swap import undo_swaps
+
+
+@pytest.fixture
+def make_unreadable(monkeypatch):
+    failing, real_stat = set(), os.stat
+
+    def stat(path, **options):
+        if str(path) in failing:
+            raise OSError(errno.EIO, "Input/output error")
+        return real_stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", stat)
+    return lambda *paths: failing.update(map(str, paths))
+
+
+def test_only_a_path_that_leads_nowhere_is_missing(tmp_path: Path, make_unreadable) -> None:
+    (tmp_path / "file").touch()
+    (tmp_path / "loop").symlink_to("loop")
+    assert [is_there(tmp_path / name) for name in ("file", "other", "file/in", "loop")] == [True, False, False, False]
+    make_unreadable(tmp_path / "file")
+    with pytest.raises(OSError, match="Input/output"):
+        is_there(tmp_path / "file")
+
+
+def test_a_volume_is_not_reported_as_lost(tmp_path: Path, make_unreadable) -> None:
+    files = tmp_path / "volumes/db/_data"
+    files.mkdir(parents=True)
+    make_unreadable(files)
+    assert identify_volume("db", str(files), "cluster").id == NO_IDENTITY
+
+
+def test_a_swap_is_not_taken_for_undone(tmp_path: Path, make_unreadable) -> None:
+    journal = tmp_path / "swap.json"
+    journal.write_text(f'{{"marks": [], "folders": [["{tmp_path}/data", "{tmp_path}/private", 1]]}}')
+    make_unreadable(tmp_path / "private/files")
+    assert not undo_swaps(tmp_path)
+    assert journal.exists()
+
+
+def test_a_node_is_not_taken_for_a_new_machine(tmp_path: Path, make_unreadable) -> None:
+    make_unreadable(tmp_path / "node.json")
+    with pytest.raises(OSError, match="Input/output"):
+        NodeFile.exists(tmp_path)
