@@ -133,8 +133,9 @@ def test_each_form_backs_up_and_restores_over_sftp(nodes: list[Node], swarm: Swa
         ssh-keygen -q -t ed25519 -N '' -f backup-key
         cat backup-key.pub >>/etc/ssh/authorized_keys
         echo a long passphrase >passphrase
+        cp /etc/ssh/ssh_host_ed25519_key.pub host.pub  # the image's client sees only the current folder
         swarm-cli backup-target add offsite sftp://root@{first.address}/srv/backups --passphrase-file passphrase \\
-            --ssh-key-file backup-key --host-key-file /etc/ssh/ssh_host_ed25519_key.pub
+            --ssh-key-file backup-key --host-key-file host.pub
     """)
     before = described(first.path(folder))
     for node in reversed(nodes):
