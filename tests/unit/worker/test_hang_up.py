@@ -10,6 +10,7 @@ import re
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -134,7 +135,8 @@ def test_a_shell_stays_with_its_jobs_in_the_background(tmp_path: Path, shell: st
         asyncio.run(hang_up(mark(tmp_path, process.pid)))
         living = {pid for pid in (process.pid, foreground, *jobs) if not procfs.has_ended(pid)}
         for pid in living:
-            os.kill(pid, signal.SIGKILL)
+            with suppress(ProcessLookupError):  # `cat` ends with the job that feeds it
+                os.kill(pid, signal.SIGKILL)
     os.close(terminal)
     assert len(jobs) == 2
     assert living == {process.pid, *jobs}
