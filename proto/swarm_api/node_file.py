@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.addresses import split_address
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
-from swarm_api.files.presence import is_there
 from swarm_api.naming import ROLE_MANAGER
 
 NODE_FILE_NAME = "node.json"

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_api.defaults import RUN_DIR, STATE_DIR
-from swarm_api.files.presence import is_there
+from swarm_api.files._presence import is_there
 
 RESOLV_CONF = Path("/etc/resolv.conf")  # the machine's own
 CERTIFICATE_FILE_NAME, KEY_FILE_NAME = "node.crt", "node.key"  # in `node_dir`

@@ -8,8 +8,8 @@ import json
 import shutil
 from collections.abc import Sequence
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
-from swarm_api.files.presence import is_there
 
 from swarm_manager.config import Settings
 from swarm_manager.errors import StartError

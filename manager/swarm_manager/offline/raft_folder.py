@@ -15,8 +15,8 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder, write_private
-from swarm_api.files.presence import is_there
 from swarm_api.security.identity import utc_now
 
 from swarm_manager.config import Settings

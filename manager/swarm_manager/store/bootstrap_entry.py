@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
-from swarm_api.files.presence import is_there
 from swarm_api.objects_pb2 import Cluster, ObjectKind
 from swarm_api.store_pb2 import ChangeSet
 

@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
-from swarm_api.files.presence import is_there
+from swarm_api.files._presence import is_there
 from swarm_api.node_file import NodeFile
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_worker.volumes.identity import identify_volume

@@ -17,8 +17,8 @@ from datetime import datetime
 from pathlib import Path
 
 from swarm_api import naming
+from swarm_api.files._presence import is_there
 from swarm_api.files.machine_files import on_machine
-from swarm_api.files.presence import is_there
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
 from swarm_api.spec.host_paths import canonical, is_below
 

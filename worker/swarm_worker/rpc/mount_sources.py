@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.machine_files import on_machine, real_path
-from swarm_api.files.presence import is_there
 from swarm_api.node_volumes_pb2 import (
     IdentifyDataRequest,
     IdentifyDataResponse,

@@ -20,9 +20,9 @@ from typing import IO, TypeVar
 from weakref import WeakValueDictionary
 
 from swarm_api.backup_restore_state_pb2 import LoadedVolume
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.files.machine_files import on_machine
-from swarm_api.files.presence import is_there
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse

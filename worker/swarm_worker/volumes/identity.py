@@ -12,9 +12,9 @@ from hashlib import sha256
 from pathlib import Path
 from urllib.parse import quote
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.files.machine_files import on_machine
-from swarm_api.files.presence import is_there
 from swarm_api.ids import new_id
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.types_pb2 import FoundData

@@ -13,8 +13,8 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
-from swarm_api.files.presence import is_there
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
 

@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import structlog
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
-from swarm_api.files.presence import is_there
 from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.libc import checked, libc

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import structlog
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder, write_private
-from swarm_api.files.presence import is_there
 
 from swarm_worker.volumes.entry_swap import swap_entries, undo_entry_swap
 from swarm_worker.volumes.staging import Staging

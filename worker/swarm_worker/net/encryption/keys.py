@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
-from swarm_api.files.presence import is_there
 
 from swarm_worker.net.errors import KeyFileError
 
