@@ -180,6 +180,7 @@ def test_volumes_of_the_previous_release_stay_apart_until_asked(shop: ComposeFol
 
 @pytest.mark.parametrize("file", [".DS_Store", "._.DS_Store", "Thumbs.db", "uploads/desktop.ini"])
 def test_what_a_file_manager_leaves_changes_nothing(shop: ComposeFolder, file: str) -> None:
+    (shop.folder / "data" / file).parent.mkdir(parents=True)  # a new folder would give its owner to the volume
     shop.up(**NESTED)
     shop.write(f"data/{file}")
     assert shop.up("--dry-run", **NESTED).code == 0
