@@ -86,7 +86,12 @@ class Cluster:
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
-    made = Cluster()
+    async with listening(Cluster()) as made:
+        yield made
+
+
+@contextlib.asynccontextmanager
+async def listening(made: Cluster) -> AsyncIterator[Cluster]:
     own = made.ca.credentials("manager1", ROLE_SERVER)
     trusted = made.ca.ca.certificate_pem + b"".join(made.ca.anchors.values())
     chain = own.certificate_pem + made.ca.ca.certificate_pem

@@ -16,7 +16,7 @@ from swarm_worker.node import lifecycle, services
 from swarm_worker.node.storage import NodeStore
 
 from tests.unit.worker.fake_ca import FakeCa, served
-from tests.unit.worker.test_node import Cluster, Machine, cluster, machine
+from tests.unit.worker.test_node import Cluster, Machine, cluster, listening, machine
 from tests.unit.worker.waiting import until
 
 pytestmark = pytest.mark.long
@@ -68,6 +68,20 @@ async def test_a_node_learns_where_its_managers_are_now(lost: Machine, cluster: 
     assert node is not None
     assert node.managers == ("127.0.0.1:2", cluster.address)
     assert credentials == before, "one that is valid is kept"
+
+
+async def test_a_manager_follows_the_named_cluster_although_its_own_still_has_a_leader(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(services, "manager_command", lambda *_: ["sleep", "100"])
+    monkeypatch.setattr(services, "MANAGER_START_S", 0.05)
+    make_node(tmp_path, cluster.ca, cluster.address, role=ROLE_MANAGER, address=cluster.address)
+    restored = Cluster()
+    restored.ca = cluster.ca
+    async with listening(restored), machine(tmp_path) as this:
+        await until(lambda: this.node.status().leader_address == cluster.address)
+        assert (await this.control.Rejoin(RejoinRequest(remote_addresses=[restored.address]), timeout=20)).connected
+        assert this.node.status().leader_address == restored.address
 
 
 async def test_an_address_without_a_manager_of_this_cluster_changes_nothing(lost: Machine, tmp_path: Path) -> None:

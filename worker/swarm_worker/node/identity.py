@@ -21,6 +21,7 @@ class NodeIdentity:
         self.node = node
         self.credentials = credentials
         self.trusted_ca = credentials.trusted_ca  # checking a signature for each report would cost too much
+        self.is_redirected = False  # `rejoin` has named the managers, so its own may belong to the cluster of before
 
     @staticmethod
     def load(store: NodeStore) -> "NodeIdentity | None":
@@ -59,8 +60,9 @@ class NodeIdentity:
         )
 
     def manager_addresses(self) -> list[str]:
-        """The managers' addresses: this node's own first, if it runs one."""
-        own = [self.node.advertise_address] if self.node.is_manager else []
+        """The managers' addresses: this node's own first, if it runs one that belongs to them."""
+        is_foreign = self.is_redirected and self.node.advertise_address not in self.node.managers
+        own = [self.node.advertise_address] if self.node.is_manager and not is_foreign else []
         return list(dict.fromkeys([*own, *self.node.managers]))
 
     def replace(self, credentials: NodeCredentials, managers: tuple[str, ...]) -> None:

@@ -65,11 +65,11 @@ class NodeLifecycle:
         self._damage = ""  # why the identity on disk cannot be used
         self._waiting: NodeIdentity | None = None  # until this machine has its address
 
-    def start(self, *, may_wait: bool = False) -> None:
+    def start(self, *, may_wait: bool = False, is_redirected: bool = False) -> None:
         """Run the node's services, if this machine is a node. `status` tells what is wrong with its identity.
 
         With `may_wait`, a node whose address this machine does not have (yet) is left to `follow_address`, unless
-        it may have to stop tasks before that wait is over.
+        it may have to stop tasks before that wait is over. `NodeIdentity` explains `is_redirected`.
         """
         self._damage = ""
         try:
@@ -84,6 +84,7 @@ class NodeLifecycle:
             self._waiting = identity
             log.warning("waiting for this machine to have its address", address=identity.node.advertise_address)
         else:
+            identity.is_redirected = is_redirected
             self._start_services(identity)
 
     async def stop(self) -> None:
@@ -205,14 +206,16 @@ class NodeLifecycle:
         if identity is None:
             raise NodeStateError("This machine is not part of a cluster: 'swarm-cli join' makes it a node.")
         prepared = await rejoin.prepare(identity, request)
+        is_redirected = False
         await self.stop()
         try:
             if request.from_own_data:
                 failure = "No certificate could be made"
                 await manager_command.run(self._config, "reissue", request, RejoinResponse, failure)
             await asyncio.to_thread(prepared.save, self._store)
+            is_redirected = bool(request.remote_addresses) and not request.from_own_data
         finally:
-            self.start()
+            self.start(is_redirected=is_redirected)
         if request.from_own_data and self.services:
             self.services.renew_certificate()
 
