@@ -1,4 +1,4 @@
-"""Runs every block of the pages on backups and restores as printed, with PostgreSQL, restic and an S3 server.
+"""Runs the blocks of the pages on backups and restores as printed, with PostgreSQL, restic and an S3 server.
 
 n1 is the manager, and n2 has the data at first. n3 is outside the cluster: it has the target, and is the spare machine.
 """
@@ -19,6 +19,11 @@ BACK_UP_DETAILS, RESTORE_DETAILS = "reference/backups.md", "reference/restore.md
 IMAGES = ["shop-db:local", "busybox:local"]
 ROWS = [str(number) for number in range(1, 1001)]
 PHOTO = "a photo\n"
+#: This cluster has neither ssh nor sites. soak_ssh.py removes and adds machines, and soak_install.py runs `doctor`.
+RUN_ELSEWHERE = [
+    "swarm-cli cluster remove admin@n2 --force\nswarm-cli cluster add admin@n4 --role manager\n",
+    "swarm-cli doctor",
+]
 STAND_INS = """\
 services:
   db:
@@ -197,4 +202,4 @@ def test_the_data_survive_each_loss_of_the_manual_in_turn(testbed):
     except Exception:
         print(story.swarm.describe())
         raise
-    assert story.reader.left_out == []
+    assert story.reader.left_out == RUN_ELSEWHERE
