@@ -53,3 +53,20 @@ def test_a_node_is_not_taken_for_a_new_machine(tmp_path: Path, make_unreadable) 
     make_unreadable(tmp_path / "node.json")
     with pytest.raises(OSError, match="Input/output"):
         NodeFile.exists(tmp_path)
+
+
+def test_journals_that_cannot_be_listed_are_not_taken_for_undone(tmp_path: Path, monkeypatch) -> None:
+    def fail(_folder):
+        raise OSError(errno.EIO, "Input/output error")
+
+    assert undo_swaps(tmp_path / "never-made")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "listdir", fail)
+        patch.setattr(os, "scandir", fail)
+        is_undone = undo_swaps(tmp_path)
+    assert not is_undone
+
+
+def test_a_hidden_folder_of_journals_is_not_taken_for_missing(tmp_path: Path, make_unreadable) -> None:
+    make_unreadable(tmp_path / "swaps")
+    assert not undo_swaps(tmp_path / "swaps")

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 from swarm_api import node_doctor_pb2, node_readings_pb2, transfers_pb2
+from swarm_api.files._presence import is_there
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -246,7 +247,7 @@ class NodeServices:
     def _end_interrupted_restores(self) -> None:
         """Put the old files back before any task starts."""
         notes = list(self._config.restores_dir.glob("*"))
-        if notes or self._config.swaps_dir.exists():
+        if notes or is_there(self._config.swaps_dir):
             from swarm_worker.volumes.swap import undo_swaps  # most nodes never need it
 
             if undo_swaps(self._config.swaps_dir) and notes:

@@ -43,8 +43,10 @@ def swapped(stagings: Sequence[Staging], journal: Path, marks: Sequence[Path] = 
 def undo_swaps(journals: Path) -> bool:
     """Take back what the last worker left half done. Say whether all the old files are in place again."""
     try:
-        for journal in journals.glob("*.json"):
-            _undo(journal)
+        files = list(journals.iterdir()) if is_there(journals) else []  # `glob` would hide a disk's errors
+        for file in files:
+            if file.suffix == ".json":
+                _undo(file)
     except OSError as error:
         log.warning("an interrupted restore could not be taken back", error=str(error))
         return False
