@@ -1,6 +1,7 @@
 """A lost replica starts empty on another node only when that is safe, and says what it waits for."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 from swarm_api.control_pb2 import DeleteVolumesRequest, RemoveStackRequest, ServiceProgress
@@ -98,6 +99,18 @@ def test_replicas_that_died_unnoticed_do_not_count(run):
     run.world.hosts["n2"].is_cut = True
     take(run, "wait 31 +30")
     assert "confirmed that they run" in reasons(run)
+    assert moves(run) == []
+
+
+def test_a_machine_that_joins_again_is_asked_for_its_copy_first(run):
+    take(run, "replicate 3 0; node-rm n1")
+    with patch.object(run.world, "leader_work", lambda: ()):  # the search for data is slower than the roll call
+        take(run, "join n1 +0")
+        for _ in range(100):
+            if "a node that has just joined" in reasons(run):
+                break
+            run.world.advance(1)
+    run.recover()
     assert moves(run) == []
 
 

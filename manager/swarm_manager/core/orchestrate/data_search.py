@@ -55,6 +55,11 @@ def newcomers(view: View, now_ns: int) -> set[str]:
     return {node.id for node in view.nodes.values() if now_ns - ns(node.meta.created_at) < _SEARCH_NS}
 
 
+def end_of_search_ns(view: View) -> int:
+    """Return the time from which no node is a newcomer."""
+    return max((ns(node.meta.created_at) + _SEARCH_NS for node in view.nodes.values()), default=0)
+
+
 def _is_at_rest(volume: Volume) -> bool:
     return not is_moving(volume) and not is_removed(volume)
 

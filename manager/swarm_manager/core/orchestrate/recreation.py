@@ -33,6 +33,7 @@ from swarm_manager.core.data.copies import Copy, copy_on, holds_data, place_of, 
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volume_work import why_held
 from swarm_manager.core.data.volumes import needed_copies
+from swarm_manager.core.orchestrate.data_search import end_of_search_ns
 from swarm_manager.core.orchestrate.lost_copies import missed_since_ns, without_copy
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.roll_call import ask
@@ -65,6 +66,9 @@ def recreate_lost_replicas(txn: PlanningTransaction, service: Service, place: Pl
             replica.report(f"{outlook}, but could not now." if obstacle else f"{outlook}.", obstacle)
         elif obstacle:
             replica.report("Cannot start empty on another node yet.", obstacle)
+        elif txn.now_ns < (searched_ns := end_of_search_ns(txn)):
+            txn.wake(service.id, searched_ns)
+            replica.report("Starts empty on another node, unless a node that has just joined brings its data.")
         elif not _answer_roll_call(txn, _ready(txn, service), due_ns):
             replica.report("Starts empty on another node when the other replicas have confirmed that they run.")
         else:
