@@ -71,7 +71,8 @@ class ReplicaWorld(World):
         has_changed = super().plan()
         if given_up and given_up != [list(volume.displaced) for volume in self.snapshot.volumes.values()]:
             new = [task for task in self.snapshot.tasks.values() if task.node_id and task.id not in placed]
-            require(len(new) == 1, "one at a time", f"{len(new)} tasks are placed as a copy is given up")
+            places = {(task.slot, task.node_id) for task in new}  # in an update, a slot has two tasks
+            require(len(places) == 1, "one at a time", f"{len(places)} replicas are placed as a copy is given up")
             self._awaited.add(new[0].slot)
             require(len(self._awaited) == 1, "one at a time", f"the replicas {self._awaited} are empty together")
             sources = [homes[-1] for slot, homes in self.homes.items() if slot != new[0].slot]
