@@ -40,7 +40,3 @@ lint:
 breaking:
   use:
     - FILE
-  # 0.4 names no packages. Delete these two when a later release is recorded.
-  except:
-    - FILE_SAME_GO_PACKAGE
-    - FILE_SAME_JAVA_PACKAGE

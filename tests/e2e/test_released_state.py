@@ -59,7 +59,7 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm)
     swarm.wait(lambda: is_serving("own.test") and is_serving("private.test"), "the probes of the routes", 60)
     present = set().union(*(shape(sample.listing(line), f"{line}: ") for line in LISTINGS))
     gone = []
-    for release in releases_with("surface.txt"):
+    for release in sorted({*releases_with("surface.txt")} & {*releases_with("listings.json.xz")}):
         printed = set().union(*(shape(document, f"{line}: ") for line, document in listings_of(release).items()))
         accepted = [*exceptions(RECORDS / release / "output-exceptions.txt"), _WRONG_IN_ALL]
         gone += [f"only in {release}: {line}" for line in unexcused(sorted(printed - present), accepted)]
