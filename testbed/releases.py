@@ -19,7 +19,7 @@ from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.4.0", "c41fc5061491aeab5f2d240f41b76fd3cea43400"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.5.0", "c800834668de1fd2fa7c91652c7e62c482389897"
 _SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli", "distribution")
 _GIT = ("git", "-C", str(CHECKOUT))
 

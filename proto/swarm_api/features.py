@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {
+NEW_FEATURES: dict[str, str] = {}
+
+_FEATURES_OF_0_5 = {
     "UpdateConfig.listen_timeout": "A listen timeout",
     "Mount.bind_any_node": "Saying whether a folder holds its tasks",
     "Mount.project_folder": "A writable folder of the project",
@@ -169,7 +171,12 @@ _FEATURES_OF_0_3 = {
     "WaitDrainedRequest": "Waiting on the manager",
     "WaitServicesRequest": "Waiting on the manager",
 }
-_FEATURES = {RELEASE: NEW_FEATURES, Release(0, 4): _FEATURES_OF_0_4, Release(0, 3): _FEATURES_OF_0_3}
+_FEATURES = {
+    RELEASE: NEW_FEATURES,
+    Release(0, 5): _FEATURES_OF_0_5,
+    Release(0, 4): _FEATURES_OF_0_4,
+    Release(0, 3): _FEATURES_OF_0_3,
+}
 
 
 def new_feature(request: Message, cluster: Release = PREVIOUS_RELEASE) -> str:

@@ -5,6 +5,7 @@ from subprocess import CompletedProcess
 
 import pytest
 from swarm_api.client import PreconditionError
+from swarm_api.features import NEW_FEATURES
 from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -28,9 +29,9 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: A change that asks for one of `NEW_FEATURES`, and a setting that was new in the previous release.
-NEW_REQUEST = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
-PREVIOUS_SETTING = ServiceSpec(max_unavailable=2)
+#: A change that counts as one of `NEW_FEATURES`, and a setting that was new in the previous release.
+NEW_REQUEST = ServiceSpec(max_unavailable=1)
+PREVIOUS_SETTING = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
 
@@ -44,7 +45,10 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
+    """This release has no new request yet, so this one joins the table of the client."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(NEW_FEATURES, "ServiceSpec.max_unavailable", "A new request")
+        cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
 
 
 @pytest.fixture(scope="module")
@@ -130,7 +134,8 @@ def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgradi
     compose(cluster, cluster.old_cli, "late", *EVERYDAY)
     send_new_request(cluster)
     cluster.old_cli("service", "update", "-d", "--label-add", "a=b", "web").check_returncode()
-    assert cluster.client.services.get("web").spec.max_unavailable == 2, "an old client keeps what a new one has set"
+    listen_timeout = cluster.client.services.get("web").spec.update.listen_timeout
+    assert listen_timeout == PREVIOUS_SETTING.update.listen_timeout, "an old client keeps what a new one has set"
 
 
 def test_root_on_a_manager_names_another_one(swarm: Swarm) -> None:

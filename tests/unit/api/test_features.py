@@ -24,21 +24,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {
-    "DeployStackRequest.pull_once",  # it stores the pull policy, as it always did
-    "DeployStackRequest.commit",  # its revision goes without that line
-    "WatchRequest.heartbeats",  # a client that misses them resumes, and loses nothing
-    "ReadEventsRequest.heartbeats",  # likewise
-    "BuildStart.known_result",  # it builds again
-    "ImageOnNode.is_pulled",  # only nodes set it
-    "Standalone.default_network",  # only the manager sets it
-    "BackupPolicy.never_tested",  # the previous release has no default tests
-    "DeployStackRequest.folder_mounts",  # the specs have the form that it knows
-    "UpdateConfig.only_pauses",  # it never does more than pause
-    "RestoreBackupsRequest.together",  # it does so anyway
-    "RestoreBackupsRequest.last_good",  # likewise
-    "RestoreBackupsRequest.as_in_0_3",  # it treats those clients as before
-}
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:

@@ -3,6 +3,7 @@
 import pytest
 from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.client import Client, ClientError, manager_channel
+from swarm_api.releases import Release
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.test_backup_restores import DUMP, answer_after
@@ -94,7 +95,7 @@ def test_choices_that_contradict_each_other_are_refused(shop, words):
 
 def test_alone_waits_until_no_manager_would_ignore_it(shop, cluster):
     start_with_moments(shop)
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 4))
     assert "finalize" in shop.restore("shop_data", "--alone").err
     assert shop.restore("shop_data", "--together").code == 0
 
@@ -150,7 +151,7 @@ def test_a_client_of_0_3_gets_the_latest_backup_of_the_volume_that_it_names(shop
     start_with_moments(shop)
     doubt_latest(shop)
     if not is_finalized:
-        set_cluster_version(cluster)
+        set_cluster_version(cluster, Release(0, 4))
     restore_as(monkeypatch, "raftswarm/0.3.0", volume="shop_data")
     assert written(shop) == {"shop_data": "newer"}
 
