@@ -92,6 +92,10 @@ def newest_docker() -> Path:
     return _from_conda_forge("docker-cli", "29.5.2", "docker")
 
 
+def python_3_13() -> Path:
+    return _from_conda_forge("python", "3.13", "python3.13")
+
+
 def traefik() -> Path:
     return _from_conda_forge("traefik", "3.7.1", "traefik")
 

@@ -11,7 +11,7 @@ from distribution.release import ReleaseError
 from distribution.release.clone import Clone
 from distribution.release.procedure import release, run_steps
 from distribution.release.progress import Progress
-from distribution.release.steps import Step, builds, preparations, slow_tests, soaks
+from distribution.release.steps import Step, builds, checks, preparations, slow_tests, soaks
 from testbed.images.catalogue import cache_folder
 from testbed.layout import CHECKOUT
 
@@ -47,7 +47,13 @@ def main() -> None:
 
 
 def _steps(progress: Progress, words: Sequence[str]) -> list[Step]:
-    steps = [*builds(progress.clone.version, progress.files), *preparations(), *slow_tests(CHECKOUT), *soaks(CHECKOUT)]
+    steps = [
+        *checks(),
+        *builds(progress.clone.version, progress.files),
+        *preparations(),
+        *slow_tests(CHECKOUT),
+        *soaks(CHECKOUT),
+    ]
     for word in words:
         if not any(word in step.name for step in steps):
             raise ReleaseError(f"no step has '{word}' in its name: scripts/release --list shows all")

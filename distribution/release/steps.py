@@ -37,6 +37,10 @@ def environment() -> dict[str, str]:
     }
 
 
+def checks() -> Iterator[Step]:
+    yield Step("check install line", (sys.executable, "-m", "distribution.release.install_line"))
+
+
 def builds(version: str, files: Path) -> Iterator[Step]:
     """Yield the steps that fill the folder `files`."""
     yield Step("build wheel", ("scripts/package", "wheel", "--output", files))

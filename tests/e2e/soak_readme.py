@@ -10,6 +10,7 @@ import shutil
 import pytest
 from uv import find_uv_bin
 
+from testbed import clients
 from tests.e2e.installing import documented, load_example_base
 from tests.e2e.newcomer import docker_ce
 from tests.e2e.newcomer.workstation import workstation
@@ -41,6 +42,9 @@ def deploy_on_three_machines(station, testbed, release, folder):
     """Run the README's second block, and return the example's answer."""
     install, cluster_up, up = re.findall(r"(?m)^[^#\n]+", documented("Install and run", "README.md"))
     shutil.copy(find_uv_bin(), station.root / "usr/local/bin")
+    if not (station.root / "usr/bin/python3.13").exists():  # uv would fetch it from GitHub, which may be out of reach
+        shutil.copytree(clients.python_3_13().parents[1], station.root / "opt/python", symlinks=True)
+        (station.root / "usr/local/bin/python3.13").symlink_to("/opt/python/bin/python3.13")
     station.run(install)
 
     machines = testbed.renew_machines([release] * 3)

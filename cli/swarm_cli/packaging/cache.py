@@ -13,6 +13,8 @@ from swarm_cli.packaging.installation import Installation
 from swarm_cli.packaging.programs import BuildError
 from swarm_cli.render.output import echo, warn
 
+INSTALL_LINE = 'uv tool install . --python 3.13 --no-build --no-binary-package "raftswarm pysyncobj"'
+
 
 def file_of(installation: Installation, architecture: str) -> Path:
     """Return where the package is once it is built."""
@@ -24,7 +26,7 @@ def provide(installation: Installation, architecture: str, cli: click.Command) -
     if not installation.has_page:
         warn(
             "These machines get no web page, because it could not be built when swarm-cli was installed; "
-            "'uv tool install --reinstall --verbose .' in the clone tries again, and shows why."
+            f"'{INSTALL_LINE} --reinstall --verbose' in the clone tries again, and shows why."
         )
     file = file_of(installation, architecture)
     try:

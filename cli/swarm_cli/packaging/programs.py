@@ -31,12 +31,12 @@ def run_python(*words: str | Path) -> str:
 def run_uv(folder: Path, *words: str | Path) -> None:
     """Run uv in `folder`, where the settings of the user's current project do not apply. Raises BuildError."""
     options = ("--quiet", "--color=never", "--python", sys.executable, "--directory", folder)
-    run_python("-m", "uv", *words, *options, *_index())
+    run_python("-m", "uv", *words, *options, *index_options())
 
 
 @functools.cache
-def _index() -> list[str]:
-    """uv does not read pip's configuration, which may name a mirror."""
+def index_options() -> list[str]:
+    """Return uv's options for the mirror in pip's configuration, which uv does not read."""
     if "UV_DEFAULT_INDEX" in os.environ:
         return []
     try:

@@ -10,6 +10,7 @@ from pathlib import Path
 from swarm_cli.packaging.environment import write
 from uv import find_uv_bin
 
+from testbed import clients
 from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.layout import CHECKOUT
@@ -39,7 +40,8 @@ class Client:
         programs = self.home / "bin"
         write(programs / "ssh", f'#!/bin/sh\nexec {shutil.which("ssh")} -F "$SSH_SETTINGS" "$@"\n', 0o755)
         shutil.copy(find_uv_bin(), programs)
-        for program in ("/usr/bin/python3", "/bin/sh"):
+        # uv would fetch the install line's Python from GitHub, which a test machine need not reach.
+        for program in ("/usr/bin/python3", clients.python_3_13(), "/bin/sh"):
             (programs / Path(program).name).symlink_to(program)
         shutil.copy(testbed.layout.ssh_key, self.home / "key")
         settings = f"IdentityFile {self.home}/key\nUserKnownHostsFile {self.home}/known_hosts\n"

@@ -80,7 +80,7 @@ def test_a_newer_client_upgrades_the_machines(client: Client, machines: list[Mac
     for name in ("pyproject.toml", "proto/swarm_api/releases.py"):
         file = client.home / "moved" / name
         file.write_text(file.read_text().replace(f'"{VERSION}"', f'"{newer}"'))
-    client.run("cd moved && uv tool install --reinstall .", online=True)
+    client.run(f"cd moved && {INSTALL} --reinstall", online=True)
     upgraded = client.run("UV_OFFLINE=1 swarm-cli cluster upgrade")  # uv has kept the dependencies
     assert f"All machines run Raftswarm {newer}" in upgraded.stdout
     assert {machine.shell("swarm-cli --version").stdout for machine in machines} == {f"swarm-cli {newer}\n"}
