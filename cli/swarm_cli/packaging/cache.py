@@ -11,9 +11,11 @@ from swarm_cli.errors import CliError
 from swarm_cli.packaging import deb
 from swarm_cli.packaging.installation import Installation
 from swarm_cli.packaging.programs import BuildError
+from swarm_cli.render.machine_progress import MachineProgress
 from swarm_cli.render.output import echo, warn
 
 INSTALL_LINE = 'uv tool install . --python 3.13 --no-build --no-binary-package "raftswarm pysyncobj"'
+_HERE = "this computer"
 
 
 def file_of(installation: Installation, architecture: str) -> Path:
@@ -48,7 +50,8 @@ def provide(installation: Installation, architecture: str, cli: click.Command) -
 def _build(installation: Installation, architecture: str, cli: click.Command, file: Path) -> None:
     _folder().mkdir(mode=0o700, parents=True, exist_ok=True)  # root will run what is in it
     with tempfile.TemporaryDirectory(dir=_folder()) as work:
-        built = deb.build(installation, architecture, Path(work), cli)
+        with MachineProgress({_HERE: 1}) as progress, progress.step(_HERE, "build the package") as say:
+            built = deb.build(installation, architecture, Path(work), cli, say=say)
         file.parent.mkdir(parents=True, exist_ok=True)
         built.replace(file)
     for folder in file.parents[1].iterdir():

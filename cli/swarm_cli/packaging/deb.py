@@ -3,7 +3,7 @@
 import hashlib
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import click
@@ -37,19 +37,24 @@ def build(
     work: Path,
     cli: click.Command,
     compiled: Mapping[Path, Path] | None = None,
+    say: Callable[[str], None] = lambda _: None,
 ) -> Path:
     """Build the package in the folder `work`, with the man pages of `cli`. Return its file, or raise BuildError.
 
-    `compiled` has the extension modules that no wheel has, by their names in site-packages.
+    `compiled` has the extension modules that no wheel has, by their names in site-packages. `say` receives each
+    stage as it begins.
     """
     root = work / "root"
-    environment.install(installation, architecture, PYTHONS, root)
+    environment.install(installation, architecture, PYTHONS, root, say)
     for name, module in (compiled or {}).items():
         shutil.copyfile(module, environment.site_packages(root, PYTHONS[0]) / name)
+    say("writing bytecode")
     _add_bytecode(root)
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())
+    say("adding the manual")
     _add_help(installation, cli, root / "usr/share")
+    say("compressing")
     add_control(installation.version, architecture, root)
     file = work / file_name(installation.version, architecture)
     archive.pack(root, file)

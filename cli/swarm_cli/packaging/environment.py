@@ -6,7 +6,7 @@ serves several versions of Python: their wheels differ only in extension modules
 
 import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from swarm_cli.packaging.installation import Installation
@@ -30,7 +30,13 @@ sys.exit({function}())
 """
 
 
-def install(installation: Installation, architecture: str, pythons: Sequence[str], root: Path) -> None:
+def install(
+    installation: Installation,
+    architecture: str,
+    pythons: Sequence[str],
+    root: Path,
+    say: Callable[[str], None] = lambda _: None,
+) -> None:
     """Put our programs and their locked dependencies below `root`, for a /usr/bin/python3 of any of these versions.
 
     Raises BuildError when a dependency cannot be downloaded for one of them on this processor.
@@ -40,7 +46,8 @@ def install(installation: Installation, architecture: str, pythons: Sequence[str
     packages.mkdir(parents=True)
     for name, file in installation.files().items():
         _add_file(file, name, packages)
-    for python in pythons:
+    for number, python in enumerate(pythons, 1):
+        say(f"getting the dependencies for Python {python} ({number} of {len(pythons)})")
         _add_dependencies(installation.lock, architecture, python, packages)
     for python in pythons[1:]:
         (home / "lib" / f"python{python}").symlink_to(packages.parent.name)

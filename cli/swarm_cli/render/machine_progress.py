@@ -1,7 +1,11 @@
-"""The progress of work on machines, on standard error: live on a terminal, a line for each change when piped."""
+"""The progress of work on machines, on standard error: live on a terminal, a line for each change when piped.
+
+When piped, the steps that still run are also repeated from time to time, because an installation takes minutes.
+"""
 
 import contextlib
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -32,9 +36,11 @@ class _Row:
 class MachineProgress:
     """A context manager that shows machines with so many steps each; every machine may have a thread of its own."""
 
-    def __init__(self, steps: Mapping[str, int]) -> None:
+    def __init__(self, steps: Mapping[str, int], repeat_after_s: float = 20) -> None:
         self._rows = {name: _Row(count) for name, count in steps.items() if count}
         self._live: Live | None = None
+        self._ended = threading.Event()
+        self._repeater = threading.Thread(target=self._repeat_long_steps, args=(repeat_after_s,), daemon=True)
 
     def __enter__(self) -> Self:
         if sys.stderr.isatty():
@@ -44,11 +50,16 @@ class MachineProgress:
             console = Console(stderr=True, highlight=False)
             self._live = Live(console=console, get_renderable=lambda: redrawable(self._table(), console.width))
             self._live.start()
+        else:
+            self._repeater.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._live is not None:
             self._live.stop()
+        else:
+            self._ended.set()
+            self._repeater.join()
         echo(err=True)
 
     @contextlib.contextmanager
@@ -75,6 +86,14 @@ class MachineProgress:
         if self._live is None and text != row.text:
             echo(f"{name}: {one_line(text)}", err=True)
         row.text, row.style = text, style
+
+    def _repeat_long_steps(self, period_s: float) -> None:
+        while not self._ended.wait(period_s):
+            for name, row in self._rows.items():
+                since_s = row.since_s
+                running_s = 0.0 if since_s is None else time.monotonic() - since_s
+                if running_s >= period_s / 2:
+                    echo(f"{name}: {one_line(row.text)} ({running_s:.0f} s so far)", err=True)
 
     def _table(self) -> Table:
         table = Table((Column(""), Column(""), Column("", right=True), Column("", may_wrap=True)), has_header=False)

@@ -95,6 +95,13 @@ def test_a_dependency_with_another_hash_gives_no_package(installation: Installat
     assert list((tmp_path / "cache/raftswarm").iterdir()) == []
 
 
+@pytest.mark.long
+def test_a_build_shows_how_far_it_has_come(installation: Installation, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(CliError):
+        cache.provide(installation, "amd64", cli)
+    assert "build the package: getting the dependencies for Python 3.11 (1 of 4)" in capsys.readouterr().err
+
+
 def test_a_cache_that_cannot_be_written_is_named(installation: Installation, tmp_path: Path) -> None:
     (tmp_path / "cache").touch()
     with pytest.raises(CliError, match="set XDG_CACHE_HOME"):
