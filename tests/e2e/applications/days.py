@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from testbed.errors import NotReached
 from testbed.host import Host
+from tests.e2e.applications.mounted_files import faults, list_files
 from tests.e2e.applications.outside import Refused
 from tests.e2e.applications.play import DEADLINE_S, NOT_WORKING, Copy, Play, at_once
 from tests.e2e.applications.sides import Cluster, Project, Side
@@ -65,6 +66,30 @@ def down_and_up(play: Play) -> None:
     play.each(lambda copy: copy.project.up())
 
 
+def fresh_clone(play: Play) -> None:
+    """A commit adds a file, and another user deploys it from a fresh clone, which lacks the ignored files.
+
+    The oracle deploys that commit from its one checkout, because its data lie there.
+    """
+    name = f"notes-{play.chance.randrange(10**6)}.md"
+
+    def deploy(copy: Copy) -> None:
+        project, mount = copy.project, copy.application.mount
+        if mount is None:
+            _colleagues_checkout(project).up()
+            return
+        before = list_files(project, mount)
+        file = project.folder / mount.source / name
+        project.user.write(file, "Ask Ann for the passwords.\n")
+        project.user.commit(project.folder, file)
+        _colleagues_checkout(project).up()
+        after = play.insist(copy, lambda deployed: list_files(deployed, mount))
+        if found := list(faults(before, after, f"{mount.target}/{name}")):
+            raise Refused("; ".join(found))
+
+    play.each(deploy)
+
+
 def power_cut(play: Play) -> None:
     def cut(side: Side) -> None:
         with play.noting(side.name):
@@ -104,13 +129,23 @@ def lost_node(play: Play) -> None:
     at_once(strike, play.sides)
 
 
-DAYS = {day.__name__: day for day in (restart, stop_and_start, new_image, down_and_up, power_cut, drain, lost_node)}
+DAYS = {
+    day.__name__: day
+    for day in (restart, stop_and_start, new_image, down_and_up, fresh_clone, power_cut, drain, lost_node)
+}
 
 
 def days_of(seed: int, names: Sequence[str] = ()) -> list[Day]:
     """Return the two first days, and then the named ones, or else all in the seed's order."""
     shuffled = random.Random(seed).sample(list(DAYS), len(DAYS))
     return [first_up, second_up, *(DAYS[name] for name in names or shuffled)]
+
+
+def _colleagues_checkout(project: Project) -> Project:
+    side = project.side
+    if isinstance(side, Cluster):
+        return Project(side, side.colleague, side.colleague.clone(project.folder))
+    return project
 
 
 def _container_ids(project: Project) -> set[str]:

@@ -14,6 +14,7 @@ class Figures:
     findings: list[str] = field(default_factory=list)
     kept_by_compose: set[Record] = field(default_factory=set)  # through at least one day
     lost: set[Record] = field(default_factory=set)  # what the cluster lacked on a day when compose had it
+    opened: set[tuple[int, str, str]] = field(default_factory=set)  # private pages, by seed, application and side
     warnings: Counter[str] = field(default_factory=Counter)  # at the second `up`, by side
     gaps_s: dict[str, dict[str, list[float]]] = field(default_factory=lambda: defaultdict(dict))  # by service and side
 
@@ -23,6 +24,7 @@ class Figures:
     def report(self) -> str:
         lines = [f"findings: {len(self.findings)}", *(f"  {finding}" for finding in self.findings)]
         lines.append(f"data lost or hidden: {len(self.lost)} of the {len(self.kept_by_compose)} that compose kept")
+        lines.append(f"private pages opened: {len(self.opened)}")
         lines.append(f"warnings at a second up: {self.warnings['cluster']}; compose gave {self.warnings['compose']}")
         return "\n".join([*lines, *self._gap_lines()])
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from tests.e2e.applications.outside import Refused
+from tests.e2e.applications.mounted_files import Mount
+from tests.e2e.applications.outside import Refused, Unauthorized
 from tests.e2e.applications.sides import Project
 
 _JSON = {"Content-Type": "application/json"}
@@ -30,6 +31,8 @@ class Application(ABC):
     kinds: ClassVar[tuple[str, ...]]  # of the data that `write` stores
     timed_service: ClassVar[str]  # has one replica and a volume; the gap of its update is measured
     probe: ClassVar[tuple[int, str]]  # a port and a path that answer only while that service does
+    mount: ClassVar[Mount | None] = None  # a folder of the project whose owners no entrypoint changes
+    private_page: ClassVar[tuple[int, str] | None] = None  # a port and a path that only a git-ignored file protects
 
     @property
     def source(self) -> Path:
@@ -37,6 +40,15 @@ class Application(ABC):
 
     def prepare(self, project: Project) -> None:  # noqa: B027
         """Do what a user does once, after the first `up`."""
+
+    def admits_strangers(self, project: Project) -> bool:
+        if self.private_page is None:
+            return False
+        try:
+            project.http(*self.private_page)
+        except Unauthorized:
+            return False
+        return True
 
     @abstractmethod
     def write(self, project: Project, mark: str) -> None: ...
@@ -53,6 +65,7 @@ class Blog(Application):
     kinds = ("post", "upload")
     timed_service = "db"
     probe = (8000, "/wp-links-opml.php")
+    mount = Mount("db", "initdb", "/docker-entrypoint-initdb.d")
 
     def prepare(self, project: Project) -> None:
         form = {"weblog_title": "Blog", "user_name": "ann", "admin_email": "ann@blog.test", "pw_weak": "1"}
@@ -123,6 +136,8 @@ class Tasks(Application):
     kinds = ("message", "result")
     timed_service = "rabbitmq"
     probe = (8001, "/")
+    mount = Mount("web", ".", "/app")
+    private_page = (8001, "/admin")
 
     def write(self, project: Project, mark: str) -> None:
         for queue in ("later", "now"):
@@ -141,6 +156,8 @@ class Home(Application):
     kinds = ("retained message", "login", "flow")
     timed_service = "node-red"
     probe = (1880, "/flows")
+    mount = Mount("node-red", "node-red", "/data")
+    private_page = (1880, "/door")
     _PASSWORDS = "/mosquitto/config/passwd"
     _TIMED_OUT = 27  # how mosquitto_sub ends after its wait
 
@@ -167,6 +184,7 @@ class Metrics(Application):
     kinds = ("sample",)
     timed_service = "prometheus"
     probe = (9090, "/-/ready")
+    mount = Mount("prometheus", "prometheus", "/etc/prometheus")
 
     def write(self, project: Project, mark: str) -> None:
         """Prometheus fetches the mark itself, from the site outside."""

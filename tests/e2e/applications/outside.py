@@ -24,6 +24,10 @@ class Refused(Exception):
     """An application answered, but not as it does when it works."""
 
 
+class Unauthorized(Refused):
+    """An application asked for a login."""
+
+
 class Outside:
     """A registry with TLS and a login, and a site with a feed at /feeds/MARK and a gauge at /metrics."""
 
@@ -60,6 +64,8 @@ class Outside:
             connection.request("GET" if body is None else "POST", path, body, {"Host": "localhost", **headers})
             with connection.getresponse() as answer:
                 text = answer.read().decode(errors="replace")
+        if answer.status == 401:
+            raise Unauthorized(f"{path} asks for a login")
         if answer.status >= 300:
             raise Refused(f"{path} gave {answer.status}: {text[-200:]}")
         return text

@@ -72,6 +72,7 @@ class Play:
             day(self)
             self.each(self._read)
             self._compare()
+            self.each(self._visit_as_stranger)
             self._write()
             print(f"seed {self.seed}, {self.day}: {time.monotonic() - began:.0f} s", flush=True)
         self._clear()
@@ -128,6 +129,12 @@ class Play:
     def _read(self, copy: Copy) -> None:
         copy.data = set()
         copy.data = self.insist(copy, copy.application.read)
+
+    def _visit_as_stranger(self, copy: Copy) -> None:
+        page = self.seed, copy.application.name, copy.project.side.name
+        if page not in self.figures.opened and self.insist(copy, copy.application.admits_strangers):
+            self.figures.opened.add(page)
+            raise Refused("its private page answers without a login")
 
     def _write(self) -> None:
         mark = f"{self.day.replace('_', '')}{self.chance.randrange(10**6)}"

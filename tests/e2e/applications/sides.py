@@ -1,7 +1,5 @@
 """The two sides that play the same days: docker compose on one engine, and a cluster."""
 
-import shutil
-import subprocess
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -12,44 +10,38 @@ from testbed import clients
 from testbed.cluster import Testbed, in_parallel
 from testbed.engine import DEFAULT_OPTIONS
 from testbed.host import Host
-from testbed.process import checked, run
+from testbed.process import checked
 from testbed.registry import USER
 from testbed.swarm import Document, Swarm
 from tests.e2e.applications.outside import PASSWORD, Outside, Refused
+from tests.e2e.applications.users import COMMAND_TIMEOUT_S, Done, User
 
-COMMAND_TIMEOUT_S = 420
 _NODES = 3
 _ENGINE, _STORE = "28", "containerd"
-
-Done = subprocess.CompletedProcess[str]
 
 
 class Side(ABC):
     """Hosts that run compose projects. Each command and its output go to the file `transcript`."""
 
     name: str
+    author: User  # has the first checkout of each project
 
     def __init__(self, testbed: Testbed, hosts: Sequence[Host], outside: Outside, folder: Path) -> None:
         self.testbed = testbed
         self.hosts = list(hosts)
         self.outside = outside
-        self.folder = folder / self.name
         self.transcript = folder / f"{self.name}.log"
         outside.registry.be_trusted_by(hosts)
 
     def project(self, source: Path, name: str, variables: Mapping[str, str]) -> "Project":
         """Give this side its own copy of a project, which belongs to an ordinary user."""
-        folder = self.folder / name
-        shutil.copytree(source, folder, ignore=shutil.ignore_patterns("__pycache__"))
-        (folder / ".env").write_text("".join(f"{key}={value}\n" for key, value in variables.items()))
-        run(["chown", "-R", "1000:1000", folder])
-        return Project(self, folder)
+        return Project(self, self.author, self.author.start_repository(source, name, variables))
 
-    def command(self, *words: str | Path) -> Done:
-        """Run docker compose or swarm-cli. Raises CommandFailed unless it succeeds."""
+    def command(self, *words: str | Path, user: User | None = None) -> Done:
+        """Run docker compose or swarm-cli, for a user or for root. Raises CommandFailed unless it succeeds."""
         began = time.monotonic()
-        done = self._run(words)
-        shown = " ".join(map(str, words)).replace(f"{self.folder}/", "")
+        done = self._run(words, user)
+        shown = " ".join(map(str, words))
         ending = f"exit code {done.returncode} after {time.monotonic() - began:.0f} s"
         with self.transcript.open("a") as file:
             file.write(f"{time.strftime('%X')} $ {shown}\n{done.stdout}{done.stderr}{ending}\n\n")
@@ -67,7 +59,7 @@ class Side(ABC):
         """Return the label that a project's containers have, and the key of the one that names their service."""
 
     @abstractmethod
-    def _run(self, words: Sequence[str | Path]) -> Done: ...
+    def _run(self, words: Sequence[str | Path], user: User | None) -> Done: ...
 
 
 class Compose(Side):
@@ -77,6 +69,7 @@ class Compose(Side):
 
     def __init__(self, testbed: Testbed, host: Host, outside: Outside, folder: Path) -> None:
         super().__init__(testbed, [host], outside, folder)
+        self.author = User.create(host, "ann", 1000)
         self._compose = clients.Docker(host, clients.compose(5), socket=clients.ENGINE_SOCKET, has_buildx=False)
         docker = clients.Docker(host, socket=clients.ENGINE_SOCKET, has_buildx=False)
         docker("login", "--username", USER, "--password-stdin", outside.registry.address, stdin=PASSWORD)
@@ -84,12 +77,16 @@ class Compose(Side):
     def labels(self, project: str) -> tuple[str, str]:
         return f"com.docker.compose.project={project}", "com.docker.compose.service"
 
-    def _run(self, words: Sequence[str | Path]) -> Done:
+    def _run(self, words: Sequence[str | Path], user: User | None) -> Done:
+        """Run compose as root, as the user would with sudo."""
         return self.hosts[0].run(self._compose.argv(*words), check=False, timeout_s=COMMAND_TIMEOUT_S)
 
 
 class Cluster(Side):
-    """Three managers that are logged in to the registry, and back up all data to a shared folder."""
+    """Three managers that are logged in to the registry, and back up all data to a shared folder.
+
+    Its two users deploy from the host outside, so no node has the path of a project.
+    """
 
     name = "cluster"
 
@@ -105,6 +102,8 @@ class Cluster(Side):
         passphrase.write_text(PASSWORD)
         self.command("backup-target", "add", "shared", target, "--passphrase-file", passphrase)
         self.command("backups", "default", "--target", "shared")
+        self.author = self._admit("ann", 1000, folder)
+        self.colleague = self._admit("bob", 1001, folder)
 
     def cut_power(self) -> None:
         super().cut_power()
@@ -126,7 +125,21 @@ class Cluster(Side):
     def labels(self, project: str) -> tuple[str, str]:
         return f"com.docker.stack.namespace={project}", "swarm.service.name"
 
-    def _run(self, words: Sequence[str | Path]) -> Done:
+    def _admit(self, name: str, uid: int, folder: Path) -> User:
+        """Create a user outside, who has a context for this cluster."""
+        user = User.create(self.outside.host, name, uid)
+        exported = folder / f"{name}.context"
+        self.command("context", "create", name)
+        self.command("context", "export", name, exported)
+        self.command("context", "rm", name)
+        user.run("cp", exported, user.home)
+        self.command("context", "import", name, exported.name, user=user)
+        self.command("context", "use", name, user=user)
+        return user
+
+    def _run(self, words: Sequence[str | Path], user: User | None) -> Done:
+        if user:
+            return user.run("swarm-cli", *words, check=False)
         return self.swarm.cli(*words, check=False, timeout_s=COMMAND_TIMEOUT_S)
 
 
@@ -135,10 +148,11 @@ class Project:
     """A compose project on one side. What runs is read from the engines, not from compose or the managers."""
 
     side: Side
-    folder: Path
+    user: User
+    folder: Path  # on the user's host
 
     def command(self, *words: str) -> Done:
-        return self.side.command("-f", self.folder / "compose.yaml", *words)
+        return self.side.command("-f", self.folder / "compose.yaml", *words, user=self.user)
 
     def up(self, *words: str) -> Done:
         """Deploy as each side's users do: compose would stay attached without `-d`, and swarm-cli would not wait."""

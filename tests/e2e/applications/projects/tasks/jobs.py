@@ -11,6 +11,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pika
 
+try:
+    from local_settings import ADMIN_KEY
+except ImportError:
+    ADMIN_KEY = None  # as on a developer's machine
+
 
 @contextlib.contextmanager
 def broker():
@@ -37,6 +42,9 @@ class Site(BaseHTTPRequestHandler):
         self.answer(job)
 
     def do_GET(self):
+        if self.path == "/admin" and ADMIN_KEY and self.headers["X-Key"] != ADMIN_KEY:
+            self.send_error(401)
+            return
         waiting = []
         with broker() as channel:  # without an acknowledgement, the messages stay in the queue
             while job := channel.basic_get("later")[2]:

@@ -1,0 +1,1 @@
+ADMIN_KEY = "only for ann"
