@@ -3861,6 +3861,10 @@ class DeployStackRequest(_message.Message):
     BUILDS_FIELD_NUMBER: _builtins.int
     USED_VARIABLES_FIELD_NUMBER: _builtins.int
     STACK_VERSION_FIELD_NUMBER: _builtins.int
+    SENT_FOLDERS_FIELD_NUMBER: _builtins.int
+    OVERWRITE_FILES_FIELD_NUMBER: _builtins.int
+    CAN_UPLOAD_FIELD_NUMBER: _builtins.int
+    IS_BEFORE_0_5_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3888,6 +3892,10 @@ class DeployStackRequest(_message.Message):
     """
     stack_version: _builtins.int
     """that of a dry run's answer; ABORTED if the stack has been deployed or removed since"""
+    can_upload: _builtins.bool
+    """the caller acts on `upload` in the answer"""
+    is_before_0_5: _builtins.bool
+    """set by the manager that receives the call, from the client's version"""
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -3938,6 +3946,14 @@ class DeployStackRequest(_message.Message):
     def used_variables(self) -> _objects_pb2.StackVariables:
         """with specs: what went into them, for a later edit of `source`"""
 
+    @_builtins.property
+    def sent_folders(self) -> _containers.RepeatedCompositeFieldContainer[Global___SentFolder]:
+        """what the client knows of the mounted paths of its project"""
+
+    @_builtins.property
+    def overwrite_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Paths in containers at which the project's files replace what the cluster has. "*": all that are named as not applied."""
+
     def __init__(
         self,
         *,
@@ -3966,21 +3982,33 @@ class DeployStackRequest(_message.Message):
         builds: _abc.Iterable[Global___ServiceBuild] | None = ...,
         used_variables: _objects_pb2.StackVariables | None = ...,
         stack_version: _builtins.int | None = ...,
+        sent_folders: _abc.Iterable[Global___SentFolder] | None = ...,
+        overwrite_files: _abc.Iterable[_builtins.str] | None = ...,
+        can_upload: _builtins.bool | None = ...,
+        is_before_0_5: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_commit", b"_commit", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "commit", b"commit", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_commit", b"_commit", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__can_upload: _TypeAlias = _typing.Literal["can_upload"]  # noqa: Y015
+    _WhichOneofArgType__can_upload: _TypeAlias = _typing.Literal["_can_upload", b"_can_upload"]  # noqa: Y015
     _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
     _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
+    _WhichOneofReturnType__is_before_0_5: _TypeAlias = _typing.Literal["is_before_0_5"]  # noqa: Y015
+    _WhichOneofArgType__is_before_0_5: _TypeAlias = _typing.Literal["_is_before_0_5", b"_is_before_0_5"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
     _WhichOneofArgType__stack_version: _TypeAlias = _typing.Literal["_stack_version", b"_stack_version"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__can_upload) -> _WhichOneofReturnType__can_upload | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__commit) -> _WhichOneofReturnType__commit | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_before_0_5) -> _WhichOneofReturnType__is_before_0_5 | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 
@@ -4424,6 +4452,7 @@ class DeployStackResponse(_message.Message):
     STACK_VERSION_FIELD_NUMBER: _builtins.int
     RESTORED_REVISION_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    UPLOAD_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4457,6 +4486,10 @@ class DeployStackResponse(_message.Message):
     def remarks(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FileRemark]:
         """in a dry run: the other warnings, with their places"""
 
+    @_builtins.property
+    def upload(self) -> Global___FolderUpload:
+        """only with `can_upload`: nothing was done yet; upload this, and repeat the request"""
+
     def __init__(
         self,
         *,
@@ -4472,10 +4505,11 @@ class DeployStackResponse(_message.Message):
         stack_version: _builtins.int = ...,
         restored_revision: _builtins.int = ...,
         version: _builtins.int = ...,
+        upload: Global___FolderUpload | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4774,3 +4808,137 @@ class ServiceBuild(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ServiceBuild: _TypeAlias = ServiceBuild  # noqa: Y015
+
+@_typing.final
+class SentFolder(_message.Message):
+    """A mounted path of a project. The contents of its files are in the request's configs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Place(_message.Message):
+        """Where a service has it."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SERVICE_FIELD_NUMBER: _builtins.int
+        TARGET_FIELD_NUMBER: _builtins.int
+        IS_NESTED_FIELD_NUMBER: _builtins.int
+        service: _builtins.str
+        """its full name"""
+        target: _builtins.str
+        is_nested: _builtins.bool
+        """the service mounts only a folder around this one"""
+        def __init__(
+            self,
+            *,
+            service: _builtins.str = ...,
+            target: _builtins.str = ...,
+            is_nested: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_nested", b"is_nested", "service", b"service", "target", b"target"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PLACES_FIELD_NUMBER: _builtins.int
+    LISTING_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    NODE_PATH_FIELD_NUMBER: _builtins.int
+    PARTIAL_MOUNTS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """that of the volume which would stand for it"""
+    node_path: _builtins.str
+    """If the specs bind the path on the nodes because it cannot be sent whole: that path, and the mounts with the rest.
+    A mount without a `project_folder` stands for read-only copies.
+    """
+    @_builtins.property
+    def places(self) -> _containers.RepeatedCompositeFieldContainer[Global___SentFolder.Place]: ...
+    @_builtins.property
+    def listing(self) -> _types_pb2.FileArchive:
+        """without data; without entries if the path is missing"""
+
+    @_builtins.property
+    def partial_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___FolderMount]: ...
+    def __init__(
+        self,
+        *,
+        places: _abc.Iterable[Global___SentFolder.Place] | None = ...,
+        listing: _types_pb2.FileArchive | None = ...,
+        name: _builtins.str = ...,
+        node_path: _builtins.str = ...,
+        partial_mounts: _abc.Iterable[Global___FolderMount] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SentFolder: _TypeAlias = SentFolder  # noqa: Y015
+
+@_typing.final
+class FolderUpload(_message.Message):
+    """Data of a project that have to be in a volume before the deploy. RestoreVolume takes them."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FOLDER_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    IS_WHOLE_FIELD_NUMBER: _builtins.int
+    folder: _builtins.str
+    """a `SentFolder.name`"""
+    volume: _builtins.str
+    node: _builtins.str
+    """its name"""
+    is_whole: _builtins.bool
+    """all of the folder; otherwise only what its archive leaves out"""
+    def __init__(
+        self,
+        *,
+        folder: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        node: _builtins.str = ...,
+        is_whole: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "is_whole", b"is_whole", "node", b"node", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FolderUpload: _TypeAlias = FolderUpload  # noqa: Y015
+
+@_typing.final
+class KeptFolder(_message.Message):
+    """The files that a folder had when its stack was removed. It is stored as the data of a config."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MOUNT_FIELD_NUMBER: _builtins.int
+    PARTS_FIELD_NUMBER: _builtins.int
+    SOLE_CHECKOUT_FIELD_NUMBER: _builtins.int
+    sole_checkout: _builtins.str
+    """the `folder` of the stack, if it never had another"""
+    @_builtins.property
+    def mount(self) -> _types_pb2.Mount: ...
+    @_builtins.property
+    def parts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of configs, in order"""
+
+    def __init__(
+        self,
+        *,
+        mount: _types_pb2.Mount | None = ...,
+        parts: _abc.Iterable[_builtins.str] | None = ...,
+        sole_checkout: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount", "parts", b"parts", "sole_checkout", b"sole_checkout"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeptFolder: _TypeAlias = KeptFolder  # noqa: Y015

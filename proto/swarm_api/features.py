@@ -14,7 +14,10 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "DeployStackRequest.overwrite_files": "Overwriting the files of a written folder",
+    "BackupVolumeRequest.removed": "Getting back the files that a deploy has removed",
+}
 
 _FEATURES_OF_0_5 = {
     "UpdateConfig.listen_timeout": "A listen timeout",

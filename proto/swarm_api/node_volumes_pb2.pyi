@@ -401,3 +401,74 @@ class MountSources(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MountSources: _TypeAlias = MountSources  # noqa: Y015
+
+@_typing.final
+class PreviewFilesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    FILE_NAME_FIELD_NUMBER: _builtins.int
+    OVERWRITE_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    file_name: _builtins.str
+    """in the volume, if the archive is a single file"""
+    @_builtins.property
+    def files(self) -> _types_pb2.FileArchive:
+        """with digests"""
+
+    @_builtins.property
+    def overwrite(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """paths in the volume, or "*" """
+
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        files: _types_pb2.FileArchive | None = ...,
+        file_name: _builtins.str = ...,
+        overwrite: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["files", b"files"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["file_name", b"file_name", "files", b"files", "overwrite", b"overwrite", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewFilesRequest: _TypeAlias = PreviewFilesRequest  # noqa: Y015
+
+@_typing.final
+class PreviewFilesResponse(_message.Message):
+    """Paths in the volume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NOT_APPLIED_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    OVERWRITTEN_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    @_builtins.property
+    def overwritten(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    @_builtins.property
+    def kept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """the release lacks them, and that says nothing"""
+
+    def __init__(
+        self,
+        *,
+        not_applied: _abc.Iterable[_builtins.bytes] | None = ...,
+        removed: _abc.Iterable[_builtins.bytes] | None = ...,
+        overwritten: _abc.Iterable[_builtins.bytes] | None = ...,
+        kept: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewFilesResponse: _TypeAlias = PreviewFilesResponse  # noqa: Y015

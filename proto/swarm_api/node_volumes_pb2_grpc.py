@@ -40,6 +40,11 @@ class NodeVolumesStub:
                 request_serializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__volumes__pb2.MountSources.FromString,
                 _registered_method=True)
+        self.PreviewFiles = channel.stream_unary(
+                '/swarm.v1.NodeVolumes/PreviewFiles',
+                request_serializer=swarm__api_dot_node__volumes__pb2.PreviewFilesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.PreviewFilesResponse.FromString,
+                _registered_method=True)
         self.IdentifyData = channel.unary_unary(
                 '/swarm.v1.NodeVolumes/IdentifyData',
                 request_serializer=swarm__api_dot_node__volumes__pb2.IdentifyDataRequest.SerializeToString,
@@ -92,6 +97,13 @@ class NodeVolumesServicer:
 
     def InspectMountSources(self, request, context):
         """Which of these paths and volumes the node has.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PreviewFiles(self, request_iterator, context):
+        """What the files of a release would do to the volume of a project's folder. The requests are merged into one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -169,6 +181,11 @@ def add_NodeVolumesServicer_to_server(servicer, server):
                     request_deserializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.FromString,
                     response_serializer=swarm__api_dot_node__volumes__pb2.MountSources.SerializeToString,
             ),
+            'PreviewFiles': grpc.stream_unary_rpc_method_handler(
+                    servicer.PreviewFiles,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.PreviewFilesRequest.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.PreviewFilesResponse.SerializeToString,
+            ),
             'IdentifyData': grpc.unary_unary_rpc_method_handler(
                     servicer.IdentifyData,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.IdentifyDataRequest.FromString,
@@ -242,6 +259,33 @@ class NodeVolumes:
             '/swarm.v1.NodeVolumes/InspectMountSources',
             swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
             swarm__api_dot_node__volumes__pb2.MountSources.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewFiles(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/swarm.v1.NodeVolumes/PreviewFiles',
+            swarm__api_dot_node__volumes__pb2.PreviewFilesRequest.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.PreviewFilesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -34,6 +34,8 @@ class NodeVolumesStub:
     def __new__(cls, channel: _aio.Channel) -> NodeVolumesAsyncStub: ...
     InspectMountSources: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]
     """Which of these paths and volumes the node has."""
+    PreviewFiles: _grpc.StreamUnaryMultiCallable[_node_volumes_pb2.PreviewFilesRequest, _node_volumes_pb2.PreviewFilesResponse]
+    """What the files of a release would do to the volume of a project's folder. The requests are merged into one."""
     IdentifyData: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.IdentifyDataRequest, _node_volumes_pb2.IdentifyDataResponse]
     """Which copies of these volumes and folders the node has. A volume without an id gets one."""
     MeasureVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
@@ -60,6 +62,8 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     InspectMountSources: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]  # type: ignore[assignment]
     """Which of these paths and volumes the node has."""
+    PreviewFiles: _aio.StreamUnaryMultiCallable[_node_volumes_pb2.PreviewFilesRequest, _node_volumes_pb2.PreviewFilesResponse]  # type: ignore[assignment]
+    """What the files of a release would do to the volume of a project's folder. The requests are merged into one."""
     IdentifyData: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.IdentifyDataRequest, _node_volumes_pb2.IdentifyDataResponse]  # type: ignore[assignment]
     """Which copies of these volumes and folders the node has. A volume without an id gets one."""
     MeasureVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
@@ -89,6 +93,14 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_volumes_pb2.MountSources, _abc.Awaitable[_node_volumes_pb2.MountSources]]:
         """Which of these paths and volumes the node has."""
+
+    @_abc_1.abstractmethod
+    def PreviewFiles(
+        self,
+        request_iterator: _MaybeAsyncIterator[_node_volumes_pb2.PreviewFilesRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_volumes_pb2.PreviewFilesResponse, _abc.Awaitable[_node_volumes_pb2.PreviewFilesResponse]]:
+        """What the files of a release would do to the volume of a project's folder. The requests are merged into one."""
 
     @_abc_1.abstractmethod
     def IdentifyData(

@@ -186,6 +186,26 @@ PATH_KIND_FILE: PathKind.ValueType  # 3
 """anything but a folder"""
 Global___PathKind: _TypeAlias = PathKind  # noqa: Y015
 
+class _GitState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _GitStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_GitState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    GIT_STATE_UNSPECIFIED: _GitState.ValueType  # 0
+    """it is untracked, or was sent without git"""
+    GIT_STATE_TRACKED: _GitState.ValueType  # 1
+    GIT_STATE_IGNORED: _GitState.ValueType  # 2
+
+class GitState(_GitState, metaclass=_GitStateEnumTypeWrapper):
+    """What git knows of a path."""
+
+GIT_STATE_UNSPECIFIED: GitState.ValueType  # 0
+"""it is untracked, or was sent without git"""
+GIT_STATE_TRACKED: GitState.ValueType  # 1
+GIT_STATE_IGNORED: GitState.ValueType  # 2
+Global___GitState: _TypeAlias = GitState  # noqa: Y015
+
 class _ErrorReason:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -862,6 +882,8 @@ class Mount(_message.Message):
     BIND_ANY_NODE_FIELD_NUMBER: _builtins.int
     PROJECT_FOLDER_FIELD_NUMBER: _builtins.int
     VOLUME_OWNER_FIELD_NUMBER: _builtins.int
+    HAS_IGNORED_DATABASE_FIELD_NUMBER: _builtins.int
+    HAS_TRACKED_FILES_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -885,6 +907,11 @@ class Mount(_message.Message):
     """Of a volume without a source: the name that stands for a folder of the project. It begins with the archive at its
     target. Once a file is written there it holds its tasks, and every service that has this name gets the volume.
     """
+    has_ignored_database: _builtins.bool
+    """What the manager has found in the archive at its target.
+    so the folder counts as written from its first start
+    """
+    has_tracked_files: _builtins.bool
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -919,14 +946,25 @@ class Mount(_message.Message):
         bind_any_node: _builtins.bool | None = ...,
         project_folder: _builtins.str = ...,
         volume_owner: Global___FileTarget | None = ...,
+        has_ignored_database: _builtins.bool | None = ...,
+        has_tracked_files: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "volume_owner", b"volume_owner"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "bind_any_node", b"bind_any_node", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "volume_owner", b"volume_owner"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "inherited", b"inherited", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bind_any_node: _TypeAlias = _typing.Literal["bind_any_node"]  # noqa: Y015
     _WhichOneofArgType__bind_any_node: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node"]  # noqa: Y015
+    _WhichOneofReturnType__has_ignored_database: _TypeAlias = _typing.Literal["has_ignored_database"]  # noqa: Y015
+    _WhichOneofArgType__has_ignored_database: _TypeAlias = _typing.Literal["_has_ignored_database", b"_has_ignored_database"]  # noqa: Y015
+    _WhichOneofReturnType__has_tracked_files: _TypeAlias = _typing.Literal["has_tracked_files"]  # noqa: Y015
+    _WhichOneofArgType__has_tracked_files: _TypeAlias = _typing.Literal["_has_tracked_files", b"_has_tracked_files"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bind_any_node) -> _WhichOneofReturnType__bind_any_node | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_ignored_database) -> _WhichOneofReturnType__has_ignored_database | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_tracked_files) -> _WhichOneofReturnType__has_tracked_files | None: ...
 
 Global___Mount: _TypeAlias = Mount  # noqa: Y015
 
@@ -1136,6 +1174,11 @@ class FileArchive(_message.Message):
         UID_FIELD_NUMBER: _builtins.int
         GID_FIELD_NUMBER: _builtins.int
         DATA_FIELD_NUMBER: _builtins.int
+        MODIFIED_NS_FIELD_NUMBER: _builtins.int
+        LINK_TARGET_FIELD_NUMBER: _builtins.int
+        GIT_FIELD_NUMBER: _builtins.int
+        IS_KEPT_FIELD_NUMBER: _builtins.int
+        DIGEST_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         """relative; empty for the first entry, which is the file or folder itself"""
         is_folder: _builtins.bool
@@ -1143,6 +1186,17 @@ class FileArchive(_message.Message):
         uid: _builtins.int
         gid: _builtins.int
         data: _builtins.bytes
+        """of a link: those of the file that it leads to, if any"""
+        modified_ns: _builtins.int
+        """0: not known"""
+        link_target: _builtins.bytes
+        """set if it is a symbolic link"""
+        git: Global___GitState.ValueType
+        """a folder is ignored if a new file in it would be"""
+        is_kept: _builtins.bool
+        """the checkout lacks it, and the manager took it from the release before"""
+        digest: _builtins.str
+        """in the place of `data`, in a question to a node"""
         def __init__(
             self,
             *,
@@ -1152,30 +1206,138 @@ class FileArchive(_message.Message):
             uid: _builtins.int = ...,
             gid: _builtins.int = ...,
             data: _builtins.bytes = ...,
+            modified_ns: _builtins.int = ...,
+            link_target: _builtins.bytes = ...,
+            git: Global___GitState.ValueType = ...,
+            is_kept: _builtins.bool = ...,
+            digest: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "gid", b"gid", "is_folder", b"is_folder", "mode", b"mode", "path", b"path", "uid", b"uid"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "digest", b"digest", "gid", b"gid", "git", b"git", "is_folder", b"is_folder", "is_kept", b"is_kept", "link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "path", b"path", "uid", b"uid"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     ENTRIES_FIELD_NUMBER: _builtins.int
+    CHECKOUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___FileArchive.Entry]:
         """a folder precedes its contents"""
+
+    @_builtins.property
+    def checkout(self) -> Global___Checkout:
+        """unset in the archives of a request, and in those that 0.5 has stored"""
 
     def __init__(
         self,
         *,
         entries: _abc.Iterable[Global___FileArchive.Entry] | None = ...,
+        checkout: Global___Checkout | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["checkout", b"checkout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checkout", b"checkout", "entries", b"entries"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FileArchive: _TypeAlias = FileArchive  # noqa: Y015
+
+@_typing.final
+class Checkout(_message.Message):
+    """The copy of a project that an archive comes from. It tells what the absence of a file means."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class IgnoreFile(_message.Message):
+        """A .gitignore, or another list of git's patterns."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FOLDER_FIELD_NUMBER: _builtins.int
+        TEXT_FIELD_NUMBER: _builtins.int
+        folder: _builtins.bytes
+        """relative to the repository"""
+        text: _builtins.str
+        def __init__(
+            self,
+            *,
+            folder: _builtins.bytes = ...,
+            text: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "text", b"text"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class LeftOut(_message.Message):
+        """A path that the checkout has, and that cannot go into an archive. Tracked files below it are sent all the same."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        REASON_FIELD_NUMBER: _builtins.int
+        IS_DATA_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        """as that of an entry"""
+        reason: _builtins.str
+        """for people: "is too large" """
+        is_data: _builtins.bool
+        """it is uploaded when the folder first comes to the cluster"""
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            reason: _builtins.str = ...,
+            is_data: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_data", b"is_data", "path", b"path", "reason", b"reason"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PATH_FIELD_NUMBER: _builtins.int
+    HAS_GIT_FIELD_NUMBER: _builtins.int
+    PATH_IN_REPOSITORY_FIELD_NUMBER: _builtins.int
+    IGNORE_FILES_FIELD_NUMBER: _builtins.int
+    LEFT_OUT_FIELD_NUMBER: _builtins.int
+    IS_EDIT_FIELD_NUMBER: _builtins.int
+    IS_SOLE_FIELD_NUMBER: _builtins.int
+    path: _builtins.bytes
+    """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
+    has_git: _builtins.bool
+    path_in_repository: _builtins.bytes
+    is_edit: _builtins.bool
+    """it is an edit of the deployed file, which deletes nothing"""
+    is_sole: _builtins.bool
+    """set by the manager: the stack was never deployed from another folder"""
+    @_builtins.property
+    def ignore_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.IgnoreFile]:
+        """of two for one folder, the later one wins"""
+
+    @_builtins.property
+    def left_out(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.LeftOut]: ...
+    def __init__(
+        self,
+        *,
+        path: _builtins.bytes = ...,
+        has_git: _builtins.bool = ...,
+        path_in_repository: _builtins.bytes = ...,
+        ignore_files: _abc.Iterable[Global___Checkout.IgnoreFile] | None = ...,
+        left_out: _abc.Iterable[Global___Checkout.LeftOut] | None = ...,
+        is_edit: _builtins.bool = ...,
+        is_sole: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Checkout: _TypeAlias = Checkout  # noqa: Y015
 
 @_typing.final
 class NetworkAttachmentConfig(_message.Message):

@@ -198,21 +198,25 @@ class BackupVolumeRequest(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     LIVE_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     node: _builtins.str
     """needed if several nodes have data"""
     live: _builtins.bool
     """accept files that change meanwhile"""
+    removed: _builtins.bool
+    """in the place of its files: those that deploys have removed or overwritten there"""
     def __init__(
         self,
         *,
         volume: _builtins.str = ...,
         node: _builtins.str = ...,
         live: _builtins.bool = ...,
+        removed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["live", b"live", "node", b"node", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["live", b"live", "node", b"node", "removed", b"removed", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

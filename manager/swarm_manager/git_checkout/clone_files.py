@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from swarm_api.compose._repository import Repository
 from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.file_source import DiskFiles, Listing
@@ -95,6 +96,12 @@ class CloneFiles(DiskFiles):
             yield from super().walk(self._folder / folder)
         else:
             self._outside.add(str(folder))
+
+    def modified_ns(self, path: Path) -> int:  # noqa: ARG002 - git records none
+        return 0
+
+    def repository_of(self, path: Path) -> Repository | None:
+        return Repository(self._clone, is_one_commit=True) if path.is_relative_to(self._clone) else None
 
     def _stand_in(self, path: str | Path) -> bytes | None:
         return self._stand_ins.get(Path(os.path.normpath(self._folder / path)))

@@ -30,7 +30,16 @@ from swarm_manager.git_checkout.remote import CheckoutError
 _CALL_BUDGET_S = 60.0
 _OUTAGES = (NoManagerError, StreamBrokenError, FullError, ConflictError)
 _REMEDIES_OF_OUTAGES = ("ListNodes", "BuildImage")  # no node is ready to build, or it has no room now
-_LATE_IMPORTS = ("difflib", "idna", "idna.uts46data", "encodings.idna", "encodings.punycode", "encodings.utf_8_sig")
+_LATE_IMPORTS = (
+    "difflib",
+    "pathspec",
+    "re2",
+    "idna",
+    "idna.uts46data",
+    "encodings.idna",
+    "encodings.punycode",
+    "encodings.utf_8_sig",
+)
 
 
 def main() -> None:

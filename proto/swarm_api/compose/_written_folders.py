@@ -8,7 +8,7 @@ chooses, because a service that is deployed changes only when its user asks.
 """
 
 import posixpath
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,9 +17,10 @@ from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError, shown
 from swarm_api.compose.nested_folders import DataFolders, ProjectBind, SentBind
 from swarm_api.control_pb2 import FolderMount
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec._sent_files import BYTECODE_FOLDER, GIT_FOLDER
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.host_paths import with_parents
-from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
+from swarm_api.spec.project_folders import SQLITE_HEADER
 from swarm_api.types_pb2 import ConfigReference, FileTarget, Mount
 
 _DOCKERS_FOLDER = (0, 0, 0o755)  # the owner and mode of a missing folder that Docker has made
@@ -27,26 +28,35 @@ _DOCKERS_FOLDER = (0, 0, 0o755)  # the owner and mode of a missing folder that D
 
 def mounts_for(sent: SentBind, carried: CarriedFiles, folders: DataFolders) -> list[FolderMount]:
     """Return the writable mount and those of the folders inside it; none if the read-only form stays."""
-    return _WrittenFolders(carried, folders).mounts_for(sent) if carried.keeps_writes else []
+    return WrittenFolders(carried, folders).mounts_for(sent) if carried.keeps_writes else []
 
 
 @dataclass(frozen=True, slots=True)
-class _WrittenFolders:
+class WrittenFolders:
+    """Makes the writable mounts of a project's folders."""
+
     carried: CarriedFiles
     folders: DataFolders
 
     def mounts_for(self, sent: SentBind) -> list[FolderMount]:
+        """See the function of this name."""
         bind = sent.bind
         if bind.source in self.folders.volumes:
             return list(self._with_owner(sent))
-        if bind.takes_any_node or not self._is_sent(bind.source):
+        if bind.takes_any_node or not self.is_sent(bind.source):
             return []
-        outer = self._mount(sent, bind.source, bind.target)
+        return self.with_nested(sent, self.carried.writable[bind.source])
+
+    def with_nested(self, sent: SentBind, parts: list[ConfigReference]) -> list[FolderMount]:
+        """Return the mount with this archive, and those of the sent folders inside it."""
+        outer = self.mount(sent, sent.bind.source, sent.bind.target, parts)
         outer.replaced.extend(sent.replaced)
-        nested = [self._mount(sent, path, target) for path, target in self._inside(bind)]
-        for inner in nested:
-            inner.outer_folder = outer.mount.project_folder
-        return [outer, *nested]
+        mounts = [outer]
+        for path, target in self.folders_inside(sent.bind):
+            if path not in self.folders.volumes and self.is_sent(path):
+                mounts.append(self.mount(sent, path, target, self.carried.writable[path]))
+                mounts[-1].outer_folder = outer.mount.project_folder
+        return mounts
 
     def _with_owner(self, sent: SentBind) -> Iterator[FolderMount]:
         files, source = self.carried.files, sent.bind.source
@@ -60,31 +70,34 @@ class _WrittenFolders:
             mount.volume_owner.CopyFrom(owner)
             yield FolderMount(service=sent.service, mount=mount)
 
-    def _mount(self, sent: SentBind, source: Path, target: str) -> FolderMount:
+    def mount(self, sent: SentBind, source: Path, target: str, parts: list[ConfigReference]) -> FolderMount:
+        """Return a mount of the volume that begins with this archive."""
         mount = Mount(type=Mount.TYPE_VOLUME, target=target, read_only=sent.bind.read_only, volume_no_copy=True)
         mount.project_folder = self.folders.names[source]
         mount.volume_labels[STACK_LABEL] = self.carried.names.stack
         if self.carried.files.is_file(source):
             mount.volume_subpath = source.name
-        folder = FolderMount(service=sent.service, mount=mount, files=self.carried.writable[source])
+        folder = FolderMount(service=sent.service, mount=mount, files=parts)
         for part in folder.files:
             part.target.name = target
         return folder
 
-    def _inside(self, bind: ProjectBind) -> Iterator[tuple[Path, str]]:
+    def folders_inside(self, bind: ProjectBind) -> Iterator[tuple[Path, str]]:
         """Yield the folders in this one that have a volume of their own, unless another mount hides them."""
-        for path in self.folders.sent_inside(bind.source):
+        for path in self.folders.mounted_inside(bind.source):
             place = posixpath.join(bind.target, path.relative_to(bind.source))
             is_shown = next(parent for parent in with_parents(place) if parent in bind.targets) == bind.target
-            if is_shown and self._is_sent(path):
+            if is_shown:
                 yield path, place
 
-    def _is_sent(self, source: Path) -> bool:
+    def is_sent(self, source: Path) -> bool:
+        """Pack the path if a service may write it, and say whether it is sent whole."""
         if source not in self.carried.writable:
-            self.carried.writable[source] = self._pack(source) if self._may_be_written(source) else []
+            self.carried.writable[source] = self._pack(source) if self.may_be_written(source) else []
         return bool(self.carried.writable[source])
 
-    def _may_be_written(self, source: Path) -> bool:
+    def may_be_written(self, source: Path) -> bool:
+        """Say whether a service may write there, also by a mount inside or around it."""
         files = self.carried.files
         if files.is_file(source):
             return source in self.folders.written and self._is_for_data(source)
@@ -98,20 +111,24 @@ class _WrittenFolders:
             return not data or data.startswith(SQLITE_HEADER)
         return False
 
+    def shown_in(self, source: Path) -> Callable[[Path], bool]:
+        """Return a test of whether any service sees a path below this one."""
+        tests = [shown_by(source, bind.target, bind.targets) for bind in self.folders.binds_of(source)]
+        return lambda path: any(is_shown(path) for is_shown in tests)
+
     def _pack(self, source: Path) -> list[ConfigReference]:
         """Return the parts of one archive for all services, so that they begin with the same volume."""
-        binds = self.folders.binds_of(source)
-        tests = [shown_by(source, bind.target, bind.targets) for bind in binds]
+        is_shown = self.shown_in(source)
 
-        def without(is_left_out: Callable[[Path], bool]) -> Callable[[Path], bool]:
-            return lambda path: not is_left_out(path) and any(is_shown(path) for is_shown in tests)
+        def is_needed(path: Path) -> bool:
+            return path.name != BYTECODE_FOLDER and is_shown(path)
 
-        attempts: Collection[Callable[[Path], bool]] = (
-            lambda path: is_cache(path.name),
-            lambda _: False,  # this takes no room if the read-only form is the same archive
-            lambda path: is_cache(path.name) or path == source / ".git",
-        )
-        for is_left_out in attempts:
+        # The second takes no room if the read-only form is the same archive.
+        for is_packed in (is_needed, is_shown):
             with suppress(NotCarriedError):
-                return self.carried.archive_of(source, "", without(is_left_out))
+                return self.carried.archive_of(source, "", is_packed)
+        with suppress(NotCarriedError):
+            parts = self.carried.archive_of(source, "", lambda path: path != source / GIT_FOLDER and is_needed(path))
+            self.carried.without_git.add(source)
+            return parts
         return []

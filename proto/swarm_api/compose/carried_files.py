@@ -9,6 +9,7 @@ the deployment, as configs.  A change of a file then updates the services that m
     anything else                                 a path of the node, as an absolute path is; the user is warned
 
 A folder that a service may write gets a volume in the place of the first two (`_written_folders.py`).
+In the place of the last, the manager may take a part of the folder and have the rest uploaded (`_sent_folders.py`).
 """
 
 import os
@@ -21,9 +22,9 @@ from pathlib import Path
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders, SentBind, is_empty
-from swarm_api.control_pb2 import NestedMount
+from swarm_api.control_pb2 import NestedMount, SentFolder
 from swarm_api.naming import STACK_LABEL
-from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, split
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, references_to, split
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ConfigSpec
@@ -55,6 +56,9 @@ class CarriedFiles:
     keeps_writes: bool = True  # the cluster has release 0.5
     sent: list[SentBind] = field(default_factory=list)
     writable: dict[Path, list[ConfigReference]] = field(default_factory=dict)  # no parts: it stays read-only
+    without_git: set[Path] = field(default_factory=set)  # those that had no room for their .git
+    described: list[SentFolder] = field(default_factory=list)
+    can_upload: bool = False
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it is not small.
@@ -89,10 +93,12 @@ class CarriedFiles:
                 self._archives[paths] = [part.annotations.name for part in parts]
         except OSError as error:
             raise NotCarriedError(f"cannot be read, and is not sent to the nodes ({error.strerror})") from error
-        return [
-            ConfigReference(config_name=name, target=FileTarget(name=target), archive_part=number)
-            for number, name in enumerate(self._archives[paths], 1)
-        ]
+        return references_to(self._archives[paths], target)
+
+    @property
+    def room_bytes(self) -> int:
+        """How much more the stack may send in archives."""
+        return MAX_ARCHIVE_BYTES - self._archived_bytes
 
     def _pack(self, paths: tuple[Path, ...]) -> FileArchive:
         files, archive = self.files, FileArchive()

@@ -50,11 +50,13 @@ def convert(
     dry_run: bool = False,
     may_archive: bool = True,
     keeps_writes: bool = True,
+    can_upload: bool = False,
 ) -> Conversion:
     """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed.
 
     Without `may_archive` it is for release 0.2: large mounted files stay paths of the nodes, and no address is fixed.
     Without `keeps_writes` it is for release 0.4: a folder with files is read-only.
+    With `can_upload` the caller acts on the `upload` in the answer, so a large folder need not be a path of the nodes.
     """
     reason = name_error(stack, "stack")
     if reason:
@@ -64,7 +66,11 @@ def convert(
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
     carried = CarriedFiles(
-        names, may_archive=may_archive, files=project.files, keeps_writes=keeps_writes and may_archive
+        names,
+        may_archive=may_archive,
+        files=project.files,
+        keeps_writes=keeps_writes and may_archive,
+        can_upload=can_upload,
     )
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
@@ -113,6 +119,9 @@ def convert(
         known = getattr(names, kind)
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
     request.folder_mounts.extend(folder_mounts(project, carried))
+    request.sent_folders.extend(carried.described)
+    if any(folder.node_path for folder in request.sent_folders):
+        request.can_upload = True
     warnings.sentences.update(dict.fromkeys(project.warnings))  # the services' env files have been read since
     request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
     request.skip_absent_dependencies = bool(request.keep_services)

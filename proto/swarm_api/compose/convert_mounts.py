@@ -8,6 +8,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose._convert_recreation import add_recreation
+from swarm_api.compose._sent_folders import SentFolders
 from swarm_api.compose._written_folders import mounts_for
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.convert_backups import add_backup
@@ -89,11 +90,17 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
 
 def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMount]:
     """Yield the writable form of the converted services' folders. It takes only the room that they have left."""
-    for sent in carried.sent:
-        mounts = mounts_for(sent, carried, _data_folders(project, carried))
-        if not mounts and sent.remark is not None:
+    if not carried.sent:
+        return
+    folders = _data_folders(project, carried)
+    writable = [mounts_for(sent, carried, folders) for sent in carried.sent]
+    described = SentFolders(project.folder, carried, folders)
+    for sent, mounts in zip(carried.sent, writable, strict=True):
+        is_offered = carried.keeps_writes and described.add(sent, is_writable=bool(mounts))
+        if not (mounts or is_offered) and sent.remark is not None:
             sent.remark()
         yield from mounts
+    carried.described = described.all()
 
 
 def _with_mount_for_backups(spec: ServiceSpec, sent: SentBind, project: Project, carried: CarriedFiles) -> SentBind:

@@ -154,6 +154,8 @@ class Edit:
         except ValueError as error:
             raise ComposeError(f"The files of {source} cannot be kept: {error}; deploy from their folder.") from error
         for entry in archive.entries:
+            if entry.link_target:  # the manager keeps what an edit lacks
+                continue
             file = MemoryFile(entry.data, entry.mode, (entry.uid, entry.gid))
             self._files.keep(Path(source, entry.path.decode(errors="surrogateescape")), file, is_folder=entry.is_folder)
 

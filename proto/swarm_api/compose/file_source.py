@@ -1,6 +1,6 @@
 """Where a project's files come from: the disk, or a request.
 
-No other module of this package asks the operating system for a file, a variable, the home or the working folder.  So a
+Only through `DiskFiles` does this package ask the operating system for a file, a variable, a folder or git.  So a
 manager can load a user's file from `MemoryFiles`, and nothing in that file reaches the manager's own.
 """
 
@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Protocol
 
 from swarm_api.compose import ComposeError
+from swarm_api.compose._repository import Repository, repository_around
 from swarm_api.files.bounded_file import read_bounded, within_limit
 
 #: A folder, and the names of the folders and of the other entries in it.
@@ -97,6 +98,22 @@ class DiskFiles(FileSource):
             links = {name for name in folders if Path(inner, name).is_symlink()}
             folders[:] = [name for name in folders if name not in links]
             yield inner, folders, [*names, *links]
+
+    def is_readable(self, path: Path) -> bool:
+        """Say whether this process may read an existing file."""
+        return os.access(path, os.R_OK)
+
+    def modified_ns(self, path: Path) -> int:
+        """Return when an existing file was last written; 0 if that means nothing."""
+        return min(path.stat().st_mtime_ns, 2**62)
+
+    def link_target(self, path: Path) -> str:
+        """Return the text of a symbolic link; empty for anything else."""
+        return os.readlink(path) if os.path.islink(path) else ""  # noqa: PTH114, PTH115 - as written, and never raises
+
+    def repository_of(self, path: Path) -> Repository | None:
+        """Return the git repository that has the path."""
+        return repository_around(path)
 
 
 DISK: FileSource = DiskFiles()

@@ -46,6 +46,8 @@ def from_text(
     loaded.CopyFrom(request)
     loaded.ClearField("compose")
     loaded.MergeFrom(conversion.request)
+    for folder in loaded.sent_folders:
+        folder.listing.checkout.is_edit = request.compose.keep_deployed
     loaded.used_variables.CopyFrom(edit.with_kept_variables(used_variables(project)))
     loaded.allow_mount_changes = request.allow_mount_changes  # unset would mean a client that cannot consent
     for build in conversion.builds:  # so that the service keeps an image that was built for it earlier

@@ -59,6 +59,10 @@ class DataFolders:
         """Return the mounted folders with files that lie inside this one."""
         return self._sent_inside.get(source, [])
 
+    def mounted_inside(self, source: Path) -> list[Path]:
+        """Return all mounted folders that lie inside this one, also the empty ones."""
+        return [*self.sent_inside(source), *self._inside.get(source, ())]
+
     def is_only_read(self, name: str) -> bool:
         """Say whether no service writes to this volume by a mount of its own."""
         return all(self.volumes[path] != name for path in self._written)

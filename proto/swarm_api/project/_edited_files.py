@@ -12,7 +12,7 @@ def services_with_edited_files(client: Client, project: Project, stack: str) -> 
 
     Raises ComposeError and the client's errors.
     """
-    request = convert(project, stack, dry_run=True).request
+    request = convert(project, stack, dry_run=True, can_upload=True).request
     if not request.configs:
         return []
     request.allow_mount_changes = False

@@ -14,6 +14,7 @@ from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.naming import name_in_stack
 from swarm_api.project._commit import commit_of
+from swarm_api.project._folder_upload import upload_folder
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
@@ -36,6 +37,7 @@ def deploy(
     progress: Progress = ignore,
     folder: str = "",
     commit: str = "",
+    overwrite_files: Collection[str] = (),
 ) -> DeployStackResponse:
     """Deploy a project as `stack`, by default under its own name. Return when that is committed, before tasks run.
 
@@ -43,7 +45,8 @@ def deploy(
     whether images are built; None builds those that are found nowhere.  The services in `recreate` get new tasks even
     if nothing changes.  `allow_mount_changes` goes on although a service would lose sight of its data.  The managers'
     warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
-    `folder` and `commit` say where the project is from, if its place on this machine does not.
+    `folder` and `commit` say where the project is from, if its place on this machine does not.  At the containers'
+    paths in `overwrite_files`, the project's files replace what the cluster has; "*" means all that were not applied.
 
     Raises ComposeError, ImageError and the client's errors.
     """
@@ -51,7 +54,9 @@ def deploy(
     policies = {short: project.services[short].get("pull_policy") for short in pulled(project)} if pull else {}
     if pull:
         project = with_settings(project, {}, "always")
-    conversion = convert(project, stack, prune=prune, dry_run=dry_run)
+    conversion = convert(project, stack, prune=prune, dry_run=dry_run, can_upload=True)
+    if conversion.request.can_upload and not client.connection.has_version(Release(0, 6)):
+        conversion = convert(project, stack, prune=prune, dry_run=dry_run)
     if _needs_0_5(conversion.request) and not client.connection.has_version(Release(0, 5)):
         conversion = convert(project, stack, prune=prune, dry_run=dry_run, keeps_writes=False)
     if part_names(conversion.request.services) and not client.connection.has_version(Release(0, 3)):
@@ -64,6 +69,7 @@ def deploy(
         request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes
+    request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)
     once = (short for short, policy in policies.items() if policy not in ("always", "never"))
     request.pull_once.extend(name_in_stack(stack, short) for short in once)
     for short in [recreate] if isinstance(recreate, str) else recreate:
@@ -72,7 +78,17 @@ def deploy(
         request.recreate.append(name_in_stack(stack, short))
     if builds := declare_builds(client, conversion, progress, build=build):
         list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
-    return client.stacks.deploy(request)
+    return _deploy_after_uploads(client, request, progress)
+
+
+def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress: Progress) -> DeployStackResponse:
+    """Deploy, and first upload each folder that the managers ask for."""
+    offered = {sent.name: sent for sent in request.sent_folders if sent.node_path}
+    while (response := client.stacks.deploy(request)).HasField("upload"):
+        if (folder := offered.pop(response.upload.folder, None)) is None:
+            raise ComposeError(f"The volume {response.upload.volume} was removed during the deploy; deploy again.")
+        upload_folder(client, folder, response.upload, progress)
+    return response
 
 
 def _needs_0_5(request: DeployStackRequest) -> bool:

@@ -11,6 +11,8 @@ from swarm_api.spec.written_data import is_local
 
 def works_on_local_data(task: Task, container: ContainerStatus) -> bool:
     """Say whether the task may write data that hold its slot on its node, by its mounts and what its node has seen."""
+    if task.fallback.returns_files:  # while it fails, its files keep the earlier release from working
+        return False
     writable = [mount for mount in task.spec.container.mounts if not mount.read_only]
     if any(map(is_local, writable)) or any(volume.has_data for volume in container.anonymous_volumes):
         return True

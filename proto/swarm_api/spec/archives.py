@@ -11,9 +11,10 @@ from google.protobuf.message import DecodeError
 
 from swarm_api.naming import STACK_LABEL
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, ServiceSpec
-from swarm_api.types_pb2 import ConfigReference, FileArchive
+from swarm_api.types_pb2 import ConfigReference, FileArchive, FileTarget
 
 MAX_ARCHIVE_BYTES = 20 * 2**20  # of all archives of a stack
+MAX_STORED_BYTES = MAX_ARCHIVE_BYTES + 2**20  # of one, with the times and rules that the manager has added
 MAX_ARCHIVE_ENTRIES = 10_000  # of one
 PART_BYTES = 256 * 1024
 MAX_MOUNTED_PARTS = 400  # of a container, which may mount an archive twice: its node keeps each copy in memory
@@ -24,11 +25,25 @@ def split(archive: FileArchive, stack: str) -> Iterator[ConfigSpec]:
     """Yield the parts of an archive, in order."""
     data = archive.SerializeToString()
     for start in range(0, len(data), PART_BYTES):
-        part = ConfigSpec(data=data[start : start + PART_BYTES])
-        digest = sha256(f"{stack}\0".encode() + part.data).hexdigest()
-        part.annotations.name = f"{stack[:44]}_files-{digest[:12]}"
-        part.annotations.labels.update({STACK_LABEL: stack, _PART_LABEL: "true"})
-        yield part
+        content = data[start : start + PART_BYTES]
+        digest = sha256(f"{stack}\0".encode() + content).hexdigest()
+        yield new_part(stack, f"files-{digest[:12]}", content)
+
+
+def new_part(stack: str, name: str, data: bytes) -> ConfigSpec:
+    """Return a config that the manager keeps for the files of a stack."""
+    part = ConfigSpec(data=data)
+    part.annotations.name = f"{stack[:44]}_{name}"
+    part.annotations.labels.update({STACK_LABEL: stack, _PART_LABEL: "true"})
+    return part
+
+
+def references_to(parts: Iterable[str], target: str) -> list[ConfigReference]:
+    """Return the references by which a container has the archive of these parts at `target`."""
+    return [
+        ConfigReference(config_name=name, target=FileTarget(name=target), archive_part=number)
+        for number, name in enumerate(parts, 1)
+    ]
 
 
 def join(parts: Iterable[bytes]) -> FileArchive:
@@ -36,18 +51,23 @@ def join(parts: Iterable[bytes]) -> FileArchive:
     data = bytearray()
     for part in parts:
         data += part
-        if len(data) > MAX_ARCHIVE_BYTES:
+        if len(data) > MAX_STORED_BYTES:
             raise ValueError(f"they exceed {MAX_ARCHIVE_BYTES // 2**20} MiB")
     try:
         archive = FileArchive.FromString(bytes(data))
     except DecodeError:
         raise ValueError("their configs were changed") from None
+    check_tree(archive)
+    return archive
+
+
+def check_tree(archive: FileArchive) -> None:
+    """Raise ValueError unless the archive is one tree, with no more entries than the limit."""
     if not 0 < len(archive.entries) <= MAX_ARCHIVE_ENTRIES or archive.entries[0].path:
         raise ValueError(f"they are not one file, or a folder of at most {MAX_ARCHIVE_ENTRIES:,} entries")
     for entry in archive.entries[1:]:
         if not {b"", b".", b".."}.isdisjoint(entry.path.split(b"/")):
             raise ValueError("a path leaves their folder")
-    return archive
 
 
 def is_part(spec: ConfigSpec) -> bool:

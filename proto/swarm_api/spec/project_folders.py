@@ -14,7 +14,6 @@ SQLITE_HEADER = b"SQLite format 3\0"
 _PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty"})  # by which git has an empty folder
 _OF_FILE_MANAGERS = re.compile(r"\.DS_Store|\._.+|\.localized|\.directory|Thumbs\.db|[Dd]esktop\.ini")
 _FOLDER_VOLUME = re.compile(r"(.+-[0-9a-f]{8})(\.[0-9a-f]{8})?")
-#: What programs make again when it is missing. It is not sent, and to write it is not to keep data.
 _CACHE = re.compile(r"__pycache__|\.(cache|npm|vite|turbo|parcel-cache|(pytest|mypy|ruff)_cache)|.+\.(pyc|pid)")
 
 
@@ -24,7 +23,7 @@ def is_ignored(name: str) -> bool:
 
 
 def is_cache(name: str) -> bool:
-    """Say whether a file or folder of this name holds nothing that has to be kept."""
+    """Say whether a client of 0.5 leaves out a file or folder of this name."""
     return bool(_CACHE.fullmatch(name))
 
 
@@ -48,6 +47,18 @@ def folder_of_volume(name: str) -> str:
     """Return the `Mount.project_folder` that this volume was made for; empty for any other volume."""
     match = _FOLDER_VOLUME.fullmatch(name)
     return match[1] if match and match[2] else ""
+
+
+def folder_of_mount(mount: Mount) -> str:
+    """Return the name that stands for the project's folder behind a mount; empty for any other mount."""
+    name = mount.project_folder or mount.source
+    return name if mount.type == Mount.TYPE_VOLUME and is_folder_volume(name) else ""
+
+
+def filled_mounts(container: ContainerSpec) -> list[Mount]:
+    """Return the mounts of volumes into which the project's files go."""
+    archives = archives_of(container)
+    return [mount for mount in container.mounts if mount.type == Mount.TYPE_VOLUME and mount.target in archives]
 
 
 def files_digest(container: ContainerSpec, mount: Mount) -> str:

@@ -33,6 +33,7 @@ from swarm_api.routing.validation import routes_problems
 from swarm_api.spec._autoscale import autoscale_problems
 from swarm_api.spec._disconnect import disconnect_problems
 from swarm_api.spec._recreation import recreation_problems
+from swarm_api.spec._validation_files import sent_file_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec.backups import default_backup_problems, service_backup_problems
 from swarm_api.spec.host_paths import forbidden_source
@@ -398,6 +399,7 @@ def _stack(request: DeployStackRequest) -> Iterator[str]:
         yield error
     if sum(len(spec.data) for spec in request.configs if is_part(spec)) > MAX_ARCHIVE_BYTES:
         yield f"The mounted files exceed the {MAX_ARCHIVE_BYTES // 2**20} MiB of a stack; put some into an image."
+    yield from sent_file_problems(request)
     parts: tuple[tuple[str, Iterable[Any]], ...] = (
         ("network", request.networks),
         ("secret", request.secrets),

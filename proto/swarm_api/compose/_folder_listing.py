@@ -1,0 +1,237 @@
+"""Lists a mounted path of the project with what git knows of it, and leaves out what cannot go into an archive.
+
+Files that belong together are left out together. Such a *piece* is an ignored folder, or else the outermost file or
+folder in which git tracks nothing. Tracked files are in no piece: they are sent, or the folder is not.
+"""
+
+import os
+import posixpath
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from swarm_api.compose._repository import Repository
+from swarm_api.compose.file_source import DiskFiles, FileSource
+from swarm_api.spec._ignore_rules import IgnoreRules, parents_of
+from swarm_api.spec._sent_files import BYTECODE_FOLDER, GIT_FOLDER, IGNORED, TRACKED, UNTRACKED, Entry, is_of_git
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES
+from swarm_api.types_pb2 import Checkout, FileArchive, GitState
+
+_MAX_IGNORE_FILE_BYTES = 256 * 1024
+_ENTRY_BYTES = 32  # that an entry takes in an archive, besides its path and data
+_TOO_LARGE = f"does not fit into the {MAX_ARCHIVE_BYTES // 2**20} MiB and {MAX_ARCHIVE_ENTRIES:,} files of a deploy"
+
+
+class _GitStates:
+    """What git knows of the paths below a mounted one. It notes the patterns that it reads in the checkout."""
+
+    def __init__(self, files: FileSource, repository: Repository, source: Path, checkout: Checkout) -> None:
+        self._files, self._repository, self._checkout = files, repository, checkout
+        self._prefix = "/".join(source.relative_to(repository.top).parts)
+        self._tracked = repository.tracked_below(self._prefix)
+        self._tracked_folders = {folder for path in self._tracked for folder in parents_of(path)}
+        self._rules = IgnoreRules()
+        checkout.has_git = True
+        checkout.path_in_repository = os.fsencode(self._prefix)
+        for file in repository.exclude_files:
+            self._read(file, "")
+        for folder in parents_of(self._prefix):
+            self._read(repository.top / folder / ".gitignore", folder)
+
+    def ignores_project(self, project: Path) -> bool:
+        """Say whether the project only happens to lie in this repository, as in one of a home folder."""
+        top = self._repository.top
+        if self._repository.is_one_commit or not project.is_relative_to(top):
+            return False
+        path = "/".join(project.relative_to(top).parts)
+        return self._rules.ignores_folder(path) and not self._repository.tracked_below(path)
+
+    def enter(self, folder: str) -> GitState.ValueType:
+        """Read a folder's patterns, and return its state."""
+        path = self._in_repository(folder)
+        if is_of_git(folder) or self._rules.ignores_folder(path):
+            return IGNORED
+        self._read(self._repository.top / path / ".gitignore", path)
+        return IGNORED if self._rules.ignores_content(path) else UNTRACKED
+
+    def of_file(self, file: str) -> GitState.ValueType:
+        """Return the state of a file or link."""
+        path = self._in_repository(file)
+        if self._repository.is_one_commit or path in self._tracked:
+            return TRACKED
+        return IGNORED if is_of_git(file) or self._rules.ignores_file(path) else UNTRACKED
+
+    def tracks_in(self, folder: str) -> bool:
+        """Say whether git tracks any file below the folder."""
+        return self._repository.is_one_commit or self._in_repository(folder) in self._tracked_folders
+
+    def _in_repository(self, path: str) -> str:
+        return posixpath.join(self._prefix, path).rstrip("/")
+
+    def _read(self, file: Path, folder: str) -> None:
+        if not self._files.is_file(file):
+            return
+        with suppress(OSError):  # git goes on, too
+            lines = self._files.read(file, _MAX_IGNORE_FILE_BYTES).decode("utf-8-sig", errors="replace").splitlines()
+            if patterns := [line for line in lines if line and not line.startswith("#")]:
+                self._rules.add(self._checkout.ignore_files.add(folder=os.fsencode(folder), text="\n".join(patterns)))
+
+
+@dataclass(slots=True)
+class _Piece:
+    path: str | None  #: None for the tracked files
+    is_ignored: bool = False
+    entries: dict[str, Entry] = field(default_factory=dict)
+    size_bytes: int = 0
+    obstacle: str = ""  #: why it cannot be sent
+
+
+class FolderListing:
+    """The entries at and below a mounted path, without their data."""
+
+    def __init__(
+        self, files: FileSource, source: Path, project: Path, is_shown: Callable[[Path], bool], apart: Collection[Path]
+    ) -> None:
+        """The folders in `apart` lie inside this one, and come to the cluster by mounts of their own."""
+        self._files, self._source, self._is_shown, self._apart = files, source, is_shown, apart
+        self._disk = files if isinstance(files, DiskFiles) else None
+        self._checkout = Checkout(path=os.fsencode(os.path.relpath(source, project)))
+        self._git = self._ask_git(project)
+        self._tracked = _Piece(None)
+        self._pieces: dict[str, _Piece] = {}
+        self._piece_of_folder: dict[str, _Piece] = {}
+        if files.is_file(source):
+            self._add(self._tracked, "", self._file_entry(""))
+        elif files.exists(source):
+            self._walk()
+
+    def fit_into(self, room_bytes: int) -> bool:
+        """Leave out the largest pieces until the rest fits into an archive. Return whether it does."""
+        sendable = (piece for piece in self._pieces.values() if not piece.obstacle)
+        pieces = sorted(sendable, key=lambda piece: (piece.path == GIT_FOLDER, piece.is_ignored, _share(piece)))
+        size_bytes = sum(piece.size_bytes for piece in (self._tracked, *pieces))
+        count = sum(len(piece.entries) for piece in (self._tracked, *pieces))
+        while pieces and (size_bytes > room_bytes or count > MAX_ARCHIVE_ENTRIES):
+            largest = pieces.pop()
+            largest.obstacle = _TOO_LARGE
+            size_bytes -= largest.size_bytes
+            count -= len(largest.entries)
+        return size_bytes <= room_bytes and not self._tracked.obstacle
+
+    def leave_out(self, path: str) -> None:
+        """Note that there was no room for this piece."""
+        if path in self._pieces:
+            self._pieces[path].obstacle = _TOO_LARGE
+
+    def entries(self) -> dict[str, Entry]:
+        """Return those that are not left out."""
+        found = dict(self._tracked.entries)
+        for piece in self._pieces.values():
+            if not piece.obstacle:
+                found |= piece.entries
+        gone = {path for path, piece in self._pieces.items() if piece.obstacle and path not in found}
+        return {path: found[path] for path in sorted(found) if gone.isdisjoint(parents_of(path))}
+
+    def archive(self) -> FileArchive:
+        """Return the listing as a request has it."""
+        listing = FileArchive(entries=self.entries().values(), checkout=self._checkout)
+        for path, piece in sorted(self._pieces.items()):
+            if piece.obstacle:
+                listing.checkout.left_out.add(path=os.fsencode(path), reason=piece.obstacle, is_data=path != GIT_FOLDER)
+        return listing
+
+    def _ask_git(self, project: Path) -> _GitStates | None:
+        start = project if self._source.is_relative_to(project) else self._source
+        repository = self._disk.repository_of(start) if self._disk else None
+        if repository is None:
+            return None
+        checkout = Checkout(path=self._checkout.path)
+        git = _GitStates(self._files, repository, self._source, checkout)
+        if git.ignores_project(project):
+            return None
+        self._checkout = checkout
+        return git
+
+    def _walk(self) -> None:
+        self._add_folder("")
+        unread = {""}
+        for inner, folders, names in self._files.walk(self._source):
+            here = "/".join(Path(inner).relative_to(self._source).parts)
+            unread.discard(here)
+            for name in names:
+                if self._is_shown(Path(inner, name)):
+                    with suppress(FileNotFoundError):
+                        self._add_file(posixpath.join(here, name))
+            shown = (name for name in folders if name != BYTECODE_FOLDER and self._is_shown(Path(inner, name)))
+            folders[:] = [name for name in shown if self._add_folder(posixpath.join(here, name))]
+            unread.update(posixpath.join(here, name) for name in folders)
+        for folder in unread:
+            piece = self._piece_of_folder[folder]
+            if piece is self._tracked and not self._tracks_in(folder):
+                piece = self._piece(folder, is_ignored=False)
+            piece.obstacle = "cannot be read"
+
+    def _add_folder(self, path: str) -> bool:
+        """Add a folder, and say whether to look into it."""
+        if self._source / path in self._apart:
+            self._checkout.left_out.add(path=os.fsencode(path))
+            return False
+        state = self._git.enter(path) if self._git else UNTRACKED
+        is_always_sent = not path or self._tracks_in(path)
+        piece = self._piece_for(path, state, may_begin=state == IGNORED or not is_always_sent)
+        self._piece_of_folder[path] = piece
+        home = self._tracked if is_always_sent else piece
+        self._add(home, path, Entry(is_folder=True, git=state))
+        return not home.obstacle
+
+    def _add_file(self, path: str) -> None:
+        file, entry = self._source / path, self._file_entry(path)
+        if not (entry.link_target or self._files.is_file(file)):
+            self._checkout.left_out.add(path=os.fsencode(path), reason="is a socket, a pipe or a device")
+            return
+        piece = self._tracked if entry.git == TRACKED else self._piece_for(path, entry.git, may_begin=True)
+        self._add(piece, path, entry)
+        if self._files.is_file(file):
+            if self._disk and not self._disk.is_readable(file):
+                piece.obstacle = "cannot be read"
+        elif piece.is_ignored and piece.path not in ("", path) and self._files.exists(file):
+            piece.obstacle = "has a link to a folder"  # a tool has installed it for this machine, as with a .venv
+
+    def _file_entry(self, path: str) -> Entry:
+        entry = Entry(git=self._git.of_file(path) if self._git else UNTRACKED)
+        if self._disk is None:
+            return entry
+        file = self._source / path
+        is_file, target = self._files.is_file(file), self._disk.link_target(file) if path else ""
+        leads_out = posixpath.normpath(posixpath.join(posixpath.dirname(path), target)).startswith(("/", "../"))
+        if not (is_file and leads_out):  # the container would not find that file, so it gets a copy
+            entry.link_target = os.fsencode(target)
+        if is_file:
+            entry.modified_ns = self._disk.modified_ns(file)
+        return entry
+
+    def _piece_for(self, path: str, state: int, *, may_begin: bool) -> _Piece:
+        outer = self._piece_of_folder.get(posixpath.dirname(path), self._tracked)
+        begins = outer is self._tracked or (state == IGNORED and not outer.is_ignored)
+        return self._piece(path, is_ignored=state == IGNORED) if begins and may_begin else outer
+
+    def _piece(self, path: str, *, is_ignored: bool) -> _Piece:
+        return self._pieces.setdefault(path, _Piece(path, is_ignored))
+
+    def _add(self, piece: _Piece, path: str, entry: Entry) -> None:
+        entry.path = os.fsencode(path)
+        file = self._source / path
+        data_bytes = self._files.size(file) if self._files.is_file(file) else 0
+        piece.entries[path] = entry
+        piece.size_bytes += data_bytes + len(entry.path) + _ENTRY_BYTES
+        if _share(piece) > 1:
+            piece.obstacle = _TOO_LARGE
+
+    def _tracks_in(self, folder: str) -> bool:
+        return self._git is not None and self._git.tracks_in(folder)
+
+
+def _share(piece: _Piece) -> float:
+    """Return how much of an archive the piece would take."""
+    return max(piece.size_bytes / MAX_ARCHIVE_BYTES, len(piece.entries) / MAX_ARCHIVE_ENTRIES)

@@ -1,0 +1,97 @@
+"""Describes the mounted paths of a project to the manager, which decides what becomes of their files."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from swarm_api.compose._folder_listing import FolderListing
+from swarm_api.compose._written_folders import WrittenFolders
+from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
+from swarm_api.compose.nested_folders import DataFolders, SentBind
+from swarm_api.control_pb2 import FolderMount, SentFolder
+from swarm_api.spec._sent_files import GIT_FOLDER
+from swarm_api.spec.archives import references_to
+from swarm_api.types_pb2 import ConfigReference, Mount
+
+
+class SentFolders:
+    """Make it after all other mounts: a folder that is sent in part gets only the room that they have left."""
+
+    def __init__(self, project: Path, carried: CarriedFiles, folders: DataFolders) -> None:
+        self._project, self._carried, self._folders = project, carried, folders
+        self._written = WrittenFolders(carried, folders)
+        self._described: dict[Path, SentFolder] = {}
+        self._partial: dict[Path, list[ConfigReference]] = {}  # the archives of those that cannot be sent whole
+
+    def all(self) -> list[SentFolder]:
+        """Return the paths that were added."""
+        return list(self._described.values())
+
+    def add(self, sent: SentBind, *, is_writable: bool) -> bool:
+        """Describe a service's mount. Return whether the manager gets an offer in the place of a path on the nodes."""
+        bind, files = sent.bind, self._carried.files
+        if files.is_file(bind.source) and not is_writable:
+            return False
+        is_node_path = not (is_writable or sent.replaced or bind.source in self._folders.volumes)
+        folder = self._describe(bind.source, is_partial=is_node_path)
+        if is_node_path and bind.source not in self._partial:
+            return False
+        folder.places.add(service=sent.service, target=bind.target)
+        if is_node_path:
+            folder.partial_mounts.extend(self._partial_mounts(sent))
+        if self._written.may_be_written(bind.source) and not bind.takes_any_node:
+            self._add_inner_folders(sent)
+        return is_node_path
+
+    def _add_inner_folders(self, sent: SentBind) -> None:
+        bind = sent.bind
+        for path, target in self._written.folders_inside(bind):
+            inner = self._describe(path, is_partial=self._is_too_much(path))
+            inner.places.add(service=sent.service, target=target, is_nested=True)
+            # The whole project is mounted for its code, and a database's folder would tie it to one node.
+            if path in self._partial and not self._project.is_relative_to(bind.source):
+                mount = self._written.mount(sent, path, target, self._partial[path])
+                mount.outer_folder = self._folders.names[bind.source]
+                inner.partial_mounts.append(mount)
+
+    def _partial_mounts(self, sent: SentBind) -> Iterator[FolderMount]:
+        bind, parts = sent.bind, self._partial[sent.bind.source]
+        if self._written.may_be_written(bind.source) and not bind.takes_any_node:
+            yield from self._written.with_nested(sent, parts)
+        else:
+            files = references_to((part.config_name for part in parts), bind.target)
+            yield FolderMount(service=sent.service, mount=Mount(target=bind.target), files=files)
+
+    def _is_too_much(self, source: Path) -> bool:
+        is_writable = source not in self._folders.volumes and self._written.may_be_written(source)
+        return is_writable and not self._written.is_sent(source)
+
+    def _describe(self, source: Path, *, is_partial: bool) -> SentFolder:
+        if source in self._described:
+            return self._described[source]
+        apart = set(filter(self._is_too_much, self._folders.sent_inside(source)))
+        listing = FolderListing(self._carried.files, source, self._project, self._written.shown_in(source), apart)
+        folder = self._described[source] = SentFolder(name=self._folders.names[source])
+        if source in self._carried.without_git:
+            listing.leave_out(GIT_FOLDER)
+        if is_partial and not self._pack_rest(source, listing):
+            return folder
+        folder.listing.CopyFrom(listing.archive())
+        if is_partial:
+            folder.node_path = str(source)
+        return folder
+
+    def _pack_rest(self, source: Path, listing: FolderListing) -> bool:
+        """Pack what is not left out, and say whether that was possible."""
+        carried = self._carried
+        if not (carried.can_upload and listing.fit_into(carried.room_bytes)):
+            return False
+        entries = {source / path: entry for path, entry in listing.entries().items()}
+        packed = {path for path, entry in entries.items() if entry.is_folder or carried.files.is_file(path)}
+        has_bare_links = len(packed) < len(entries)
+        if not self._written.may_be_written(source) and (has_bare_links or len(packed) == 1):
+            return False
+        try:
+            self._partial[source] = carried.archive_of(source, "", packed.__contains__) if len(entries) > 1 else []
+        except NotCarriedError:
+            return False
+        return True
