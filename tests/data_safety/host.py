@@ -194,6 +194,8 @@ class Host:
                     written = events.AnonymousVolume(name, "/data", has_data=True)
                     process.container = replace(process.container, anonymous_volumes=(written,))
                 return events.StepDone(task_id, Step.START, process.container)
+            case effects.PutFiles(task):
+                return events.FilesPut(task.id, ())
             case effects.Signal(task_id, container_id):
                 if container_id in self.processes:
                     self.processes[container_id].is_stopping = True

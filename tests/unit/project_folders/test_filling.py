@@ -1,9 +1,11 @@
 """What a node puts into the volume of a project's folder, and what it takes for a write."""
 
+import json
 import os
 
 import pytest
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec._sent_files import TRACKED, UNTRACKED
 from swarm_api.spec.archives import split
 from swarm_api.spec.project_folders import inherit_folder
 from swarm_api.types_pb2 import FileArchive, Mount
@@ -18,15 +20,17 @@ class Node:
         self.folder = root / "volume/_data"
         self.folder.mkdir(parents=True)
         self.version = 0
+        self.checkout = {"path": b"."}
 
-    def start(self, files, service="web", *, is_recorded=False, version=None, secret=""):
+    def start(self, files, service="web", *, is_recorded=False, version=None, secret="", tracked=()):
         """Start a task with these files, and return those that did not arrive."""
-        archive = FileArchive()
+        archive = FileArchive(checkout=self.checkout)
         owner = {"uid": os.getuid(), "gid": os.getgid()}
         for folder in sorted({"/".join(path.split("/")[:end]) for path in files for end in range(path.count("/") + 1)}):
             archive.entries.add(path=folder.encode(), is_folder=True, mode=0o750, **owner)
         for path, text in files.items():
-            archive.entries.add(path=path.encode(), data=text.encode(), mode=0o640, **owner)
+            git = TRACKED if path in tracked else UNTRACKED
+            archive.entries.add(path=path.encode(), data=text.encode(), mode=0o640, git=git, **owner)
         (part,) = split(archive, "shop")
         self.version += 1
         task = Task(service_annotations={"name": service}, spec_version={"index": version or self.version})
@@ -65,10 +69,9 @@ def test_it_begins_with_the_projects_files_and_modes(node):
     assert (node.folder / "db").stat().st_mode & 0o777 == 0o640
 
 
-def test_caches_times_modes_and_mount_points_are_no_data(node):
+def test_bytecode_times_modes_and_mount_points_are_no_data(node):
     node.start(PROJECT, "worker", secret="/app/keys/key")
     node.write("lib/__pycache__/util.pyc", "code")
-    node.write("server.pid", "1")
     node.write("main.py", "v1")
     (node.folder / "db").chmod(0o600)
     assert (node.folder / "keys/key").exists()
@@ -79,6 +82,7 @@ def test_caches_times_modes_and_mount_points_are_no_data(node):
     "change",
     [
         lambda node: node.write("db", "rows"),
+        lambda node: node.write(".cache/server.pid", "1"),
         lambda node: node.write("uploads/installed", ""),
         lambda node: (node.folder / "lib/util.py").unlink(),
         lambda node: (node.folder / "link").symlink_to("db"),
@@ -104,11 +108,18 @@ def test_a_deploy_changes_only_what_no_container_has_changed(node):
     assert node.files() == PROJECT | {"db": "rows", "upload": "photo"}
 
 
-@pytest.mark.parametrize("rows", [PROJECT["db"], "rows"])
-def test_a_checkout_without_the_data_deletes_only_code(node, rows):
-    node.write("db", rows)
-    assert node.start({"main.py": "v1"}, is_recorded=True) == ("/app/blank", "/app/db")
-    assert node.files() == {"main.py": "v1", "db": rows, "blank": ""}
+def test_a_release_that_0_5_has_stored_deletes_nothing_and_keeps_the_format_of_the_list(tmp_path):
+    node = Node(tmp_path)
+    node.checkout = None
+    node.start({"main.py": "v1", "acl": "closed"})
+    node.write("log", "line")
+    assert node.start({"main.py": "v2"}, is_recorded=True) == ("/app/acl",)
+    assert node.files() == {"main.py": "v2", "acl": "closed", "log": "line"}
+    assert "format" not in json.loads((node.folder / LIST_NAME).read_text())
+    node.checkout = {"path": b"."}
+    node.start({"main.py": "v3"}, is_recorded=True)
+    assert node.files() == {"main.py": "v3", "log": "line"}
+    assert json.loads((node.folder / LIST_NAME).read_text())["format"] == 2
 
 
 def test_a_rollback_leaves_what_the_user_had_copied_back(node):
@@ -126,15 +137,15 @@ def test_a_program_that_ran_on_both_sides_keeps_all_its_files(tmp_path):
     for number in (2, 3):
         local = {"manifest": f"{number}.log", f"{number}.log": "seed, local", "redis.conf": "b"}
         assert "/app/manifest" in node.start(local, is_recorded=True)
-        assert node.files() == live | {"redis.conf": "b"}
+        assert node.files() == live
 
 
-def test_no_part_of_a_local_run_arrives_in_any_folder(tmp_path):
+def test_without_git_a_conflict_holds_back_only_its_own_folder(tmp_path):
     node = Node(tmp_path)
-    node.start({"messages/1.blk": "seed", "readers/next": "2", "site/index.html": "a"})
-    node.write("messages/1.blk", "seed, live")
-    node.start({"messages/1.blk": "seed, local", "readers/next": "3", "site/index.html": "b"}, is_recorded=True)
-    assert node.files() == {"messages/1.blk": "seed, live", "readers/next": "2", "site/index.html": "b"}
+    node.start({"data/1.blk": "seed", "data/readers/next": "2", "site/index.html": "a"})
+    node.write("data/1.blk", "seed, live")
+    node.start({"data/1.blk": "seed, local", "data/readers/next": "3", "site/index.html": "b"}, is_recorded=True)
+    assert node.files() == {"data/1.blk": "seed, live", "data/readers/next": "2", "site/index.html": "b"}
 
 
 def test_a_checkout_without_the_data_leaves_their_settings(tmp_path):
@@ -142,18 +153,18 @@ def test_a_checkout_without_the_data_leaves_their_settings(tmp_path):
     data = {"repo/db/rows": "seed", "repo/conf/server.conf": "closed"}
     node.start(data | {"old/code.py": "a", "README": "hi"})
     node.write("repo/db/rows", "live")
-    assert "/app/repo/conf/server.conf" in node.start({"README": "hi"}, is_recorded=True)
+    assert node.start({"README": "hi"}, is_recorded=True) == ()
     assert node.files() == data | {"repo/db/rows": "live", "README": "hi"}
 
 
-def test_settings_that_were_copied_back_can_be_edited_but_not_rolled_back(node):
+def test_settings_that_were_copied_back_stay_the_clusters(node):
     node.write("main.py", "of the container")
     node.start(PROJECT | {"main.py": "of the container"}, is_recorded=True)
-    assert node.start(PROJECT, is_recorded=True) == ("/app/main.py",)
+    node.start(PROJECT, is_recorded=True)
     assert node.files()["main.py"] == "of the container"
     node.start(PROJECT | {"main.py": "of the container"}, is_recorded=True)
-    node.start(PROJECT | {"main.py": "edited"}, is_recorded=True)
-    assert node.files()["main.py"] == "edited"
+    assert node.start(PROJECT | {"main.py": "edited"}, is_recorded=True) == ("/app/main.py",)
+    assert node.files()["main.py"] == "of the container"
 
 
 def test_a_database_from_a_dump_gets_the_projects_settings_and_none_of_its_data(tmp_path):
@@ -166,7 +177,10 @@ def test_a_database_from_a_dump_gets_the_projects_settings_and_none_of_its_data(
         node.write(path, text)
     write_list(node.folder, sent, is_inside=True)
     project = {"db/1.seg": "deleted rows", "server.conf": "closed", "users.conf": "old"}
-    assert set(node.start(project, is_recorded=True)) == {"/app/db/1.seg", "/app/users.conf"}
+    assert set(node.start(project, is_recorded=True, tracked=["server.conf", "users.conf"])) == {
+        "/app/db/1.seg",
+        "/app/users.conf",
+    }
     assert node.files() == loaded | {"server.conf": "closed", "other.conf": "of the image"}
 
 

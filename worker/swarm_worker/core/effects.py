@@ -33,6 +33,13 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
+class PutFiles:
+    """Put the files of a running task into its written folders, as its orders say. Answer: FilesPut."""
+
+    task: Task
+
+
+@dataclass(frozen=True, slots=True)
 class Inspect:
     """Look at the container. Answer: a Step* event for INSPECT."""
 
@@ -121,5 +128,5 @@ class Resync:
     """List the containers again soon: the records may be wrong. Answer: EngineUp or EngineDown."""
 
 
-EngineEffect = Identify | Prepare | Start | Inspect | Reconfigure | RunHooks | Signal | Remove
+EngineEffect = Identify | Prepare | Start | PutFiles | Inspect | Reconfigure | RunHooks | Signal | Remove
 Effect = EngineEffect | Report | StartTimer | AwaitNodes | KillProcesses | Forget | Resync

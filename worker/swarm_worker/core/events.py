@@ -241,6 +241,14 @@ class VolumesWritten:
 
 
 @dataclass(frozen=True, slots=True)
+class FilesPut:
+    """The answer to PutFiles, with the paths that stay as they were."""
+
+    task_id: str
+    unsent_files: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class HooksEnded:
     """The answer to RunHooks; `error` says why one of them failed."""
 
@@ -313,6 +321,7 @@ Event = (
     | MachineShutsDown
     | StepDone
     | DataFound
+    | FilesPut
     | StepRefused
     | StepDeferred
     | ProcessEnded

@@ -57,6 +57,7 @@ class Machine:
             events.PullAdvanced: self._on_pull,
             events.FetchAdvanced: self._on_fetch,
             events.UserConnected: self._on_user,
+            events.FilesPut: self._on_files_put,
             events.NodesKnow: self._on_nodes_know,
             events.PortsFound: self._on_ports,
         }
@@ -232,6 +233,14 @@ class Machine:
         effects = self._plan([event.task_id])
         record.found_data = None
         return effects
+
+    def _on_files_put(self, event: events.FilesPut) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None or record.unsent_files == event.unsent_files:
+            return []
+        record.unsent_files = event.unsent_files
+        record.report()
+        return self._plan([event.task_id])
 
     def _on_pull(self, event: events.PullAdvanced) -> list[Effect]:
         record = self.records.get(event.task_id)

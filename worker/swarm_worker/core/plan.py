@@ -43,7 +43,17 @@ from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import standalone
 from swarm_worker.core.disconnect import is_cut_off, record_disconnect
-from swarm_worker.core.effects import AwaitNodes, Inspect, Prepare, Reconfigure, Remove, RunHooks, Signal, Start
+from swarm_worker.core.effects import (
+    AwaitNodes,
+    Inspect,
+    Prepare,
+    PutFiles,
+    Reconfigure,
+    Remove,
+    RunHooks,
+    Signal,
+    Start,
+)
 from swarm_worker.core.events import Container, Health, MachineShutsDown, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
@@ -115,6 +125,14 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
     else:
         _record_health(record, record.container)
         _answer_roll_call(record)
+        _follow_folder_orders(record, context)
+
+
+def _follow_folder_orders(record: TaskRecord, context: NodeContext) -> None:
+    """Give a running task its files back when the release that replaced them has failed."""
+    if context.confirmed and record.task.HasField("folders") and record.task.folders != record.followed_orders:
+        record.followed_orders = record.task.folders
+        record.pending_effects.append(PutFiles(record.task))
 
 
 def _prepare(record: TaskRecord, context: NodeContext) -> None:
@@ -170,6 +188,7 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
     if _may_start(record, context):
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
         record.current_step, record.started = Step.START, True
+        record.followed_orders = record.task.folders
         with_files = record.task if archives_of(record.task.spec.container) else None
         record.pending_effects.append(Start(record.task.id, container.id, with_files=with_files))
 

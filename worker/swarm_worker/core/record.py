@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
-from swarm_api.objects_pb2 import ImagePort, RunStatus, Sockets, Task, TaskStatus
+from swarm_api.objects_pb2 import FolderOrders, ImagePort, RunStatus, Sockets, Task, TaskStatus
 from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
@@ -83,6 +83,7 @@ class TaskRecord:
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     written_binds: frozenset[str] = frozenset()  # their targets
     unsent_files: tuple[str, ...] = ()
+    followed_orders: FolderOrders | None = None  # those with which its files last went into its folders
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)

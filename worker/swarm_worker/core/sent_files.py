@@ -1,141 +1,289 @@
-"""Which of a project's files go into a volume that containers have written.
+"""Which of a release's files go into a volume that containers have written.
 
-It is a merge of three states: what the last deploy sent, what this one sends, and what the volume has. A change of the
-user's is applied unless it could cost a program's data:
+It is a merge of three states: what deploys have put there, what this release has, and what the volume has. The rule is
+the table in docs/reference/project-files.md, and `merge` applies it in two passes:
 
-* A file that a container has changed stays, also after the user has copied it back into the project.
-* Where both have changed a data file, the program has run on both sides. Its files belong together, so only code,
-  settings and a site's pages and pictures arrive. The same holds after a dump was loaded.
-* Only code and settings are deleted. Anything else may be data that this checkout of the project lacks, and the
-  settings that are missing together with such a file stay, too.
+1. Each path gets its own `Fate`. A change of the user's is a conflict if a container has written that file.
+2. A conflict holds back the changes of the files that belong to it.
+
+A change that is not applied leaves the path's `Record` as it was, so every later merge finds and names it again.
 """
 
 import posixpath
-import re
-from collections.abc import Callable, Container, Iterator, Mapping
-from enum import Enum
-from typing import NamedTuple
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cache
+from typing import NamedTuple, Protocol
 
-FOLDER = "folder"
-SQLITE = "sqlite:"  #: begins the content of such a database
-_CODE_OR_SETTINGS = re.compile(
-    r".*\.(py|[cm]?js|tsx?|jsx|vue|php|rb|go|java|sh|pl|lua|s?css|conf|cfg|cnf|ini|toml|ya?ml|properties|template)"
+from swarm_api.spec._ignore_rules import parents_of
+from swarm_api.spec._sent_files import (
+    ALL_NAMED,
+    FOLDER,
+    IGNORED,
+    JOURNAL_ENDINGS,
+    SQLITE,
+    TRACKED,
+    UNTRACKED,
+    SentFiles,
+    database_of,
+    entry_digest,
+    is_of_git,
+    is_within,
+    next_mode,
 )
-_OF_SITE = re.compile(r".*\.(html?|md|map|svg|png|jpe?g|gif|webp|ico|woff2?|ttf)")  # no database consists of these
-_LOG = re.compile(r"\D.*\.log")  # not 000003.log, which is a part of a database
-#: SQLite keeps one database in these files. Any of them without the others destroys it.
-_OF_DATABASE = ("", "-wal", "-shm", "-journal")
-_DATABASE_SUFFIX = re.compile(r"-(wal|shm|journal)$")
+
+ABSENT = ""  #: the digest of a path at which there is nothing
 
 
-class FileState(NamedTuple):
-    """A file or folder, as far as a deploy sets it."""
+class Record(NamedTuple):
+    """What a volume's list remembers of a path."""
 
-    content: str  #: a digest, or FOLDER
-    uid: int
-    gid: int
-    mode: int
+    digest: str = ABSENT  #: of what a deploy last put there
+    mode: int = 0
+    modified_ns: int = 0
+    git: int = UNTRACKED
+    is_written: bool = False  #: a container has changed, added or deleted it
+    copied_back: str = ABSENT  #: the digest of the container's version, when the user last sent exactly that
+    absent_from: str = ""  #: the release that the volume had before the path was added
 
 
-class Action(Enum):
+class VolumeContent(Protocol):
+    """What a volume has now."""
+
+    def digest(self, path: str) -> str:
+        """Return the digest of what is at the path."""
+
+    def files_below(self, folder: str) -> Iterator[str]:
+        """Yield the paths of the files and links in a folder, at any depth."""
+
+
+class Fate(Enum):
     """What becomes of a path."""
 
-    REMOVE = "remove"
-    WRITE = "write"  #: with the owner and mode that were sent
-    REWRITE = "rewrite"  #: with those that it has, which a container may have set
-    SET_OWNER = "set owner"
-    KEEP = "keep"  #: it stays as it is, and belongs to the containers from now on
-    YIELD = "yield"  #: the same, but it is what the user has sent
+    UNCHANGED = auto()  #: the user has not changed it
+    COPIED_BACK = auto()  #: the user has sent what a container has made of it
+    APPLY = auto()  #: it is written or removed
+    OVERWRITE = auto()  #: the same, but only because the user has asked for it
+    CONFLICT = auto()  #: both sides have changed it
+    HELD = auto()  #: it belongs to a conflict, or its deletion has too little evidence
+    KEPT = auto()  #: the release lacks it, and that says nothing
 
 
-Look = Callable[[str], FileState | None]
+_NOT_APPLIED = (Fate.CONFLICT, Fate.HELD)
+
+
+@dataclass(frozen=True, slots=True)
+class Merge:
+    """What a merge has decided."""
+
+    fates: dict[str, Fate]
+    records: dict[str, Record]  #: as they are once all is applied
+    found: dict[str, str]  #: the paths to write or remove, each with the digest that the decision rests on
+    not_applied: list[str]  #: the files to name to the user
 
 
 def merge(
-    before: Mapping[str, FileState],
-    sent: Mapping[str, FileState],
-    look: Look,
-    yielded: Container[str] = (),
+    before: Mapping[str, Record],
+    sent: SentFiles,
+    volume: VolumeContent,
     *,
+    release: str = "",
+    overwrite: Collection[str] = (),
     is_loaded: bool = False,
-) -> list[tuple[Action, str]]:
-    """Return the steps in their order. `look` says what the volume has; `yielded` paths belong to the containers."""
-    changed = sorted(path for path in before.keys() | sent.keys() if before.get(path) != sent.get(path))
-    actions = {path: list(_actions(path, before, sent.get(path), look, yielded)) for path in changed}
-    files = [path for path in changed if actions[path] and _content(before.get(path) or sent.get(path)) != FOLDER]
-    is_disputed = is_loaded or any(
-        Action.KEEP in actions[path] and not _stands_alone(path, before, sent) for path in files
-    )
-    places_of_data = {_place(path, sent) for path in files if path not in sent and not _is_authored(path)}
-    for path in files:
-        if Action.REMOVE in actions[path]:
-            stays = not is_code_or_settings(path) or _place(path, sent) in places_of_data
-        else:
-            stays = is_disputed and not _is_authored(path) and actions[path][0] not in (Action.SET_OWNER, Action.YIELD)
-        if stays:
-            actions[path] = [Action.KEEP]
-    steps = [(action, path) for path in changed for action in actions[path]]
-    removals = [step for step in reversed(steps) if step[0] is Action.REMOVE]
-    return [*removals, *(step for step in steps if step[0] is not Action.REMOVE)]
+) -> Merge:
+    """Decide for all paths.
+
+    `release` is the digest of the sent files. `overwrite` has the paths at which the user wants their own files.
+    `is_loaded` says that the volume began empty and got a database's dump; `before` then has what the image wrote.
+    """
+    if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
+        tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
+        before = {path: record for path, record in before.items() if path in tracked}
+    return _Merger(before, sent, volume, release, frozenset(overwrite)).decide(is_loaded=is_loaded)
 
 
-def is_code_or_settings(path: str) -> bool:
-    """Say whether a file of this name is one that people write, and programs read."""
-    return bool(_CODE_OR_SETTINGS.fullmatch(path))
+class _Merger:
+    def __init__(
+        self,
+        before: Mapping[str, Record],
+        sent: SentFiles,
+        volume: VolumeContent,
+        release: str,
+        overwrite: frozenset[str],
+    ) -> None:
+        self._before, self._sent, self._volume = before, sent, volume
+        self._release, self._overwrite = release, overwrite
+        self._digests = {path: entry_digest(path, entry) for path, entry in sent.entries.items()}
+        self._fates: dict[str, Fate] = {}
+        self._present = cache(volume.digest)
+        self._has_writes = cache(self._find_writes)
+
+    def decide(self, *, is_loaded: bool) -> Merge:
+        fates = self._fates
+        for path in sorted(self._before.keys() | self._digests.keys()):
+            fates[path] = self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
+        self._overwrite_where_asked()
+        conflicts = [path for path in fates if fates[path] is Fate.CONFLICT]
+        loaded = [path for path in self._volume.files_below("") if path not in self._before] if is_loaded else []
+        # No later merge knows of the load, so what it holds back counts as deleted by a container.
+        self._hold_back([*conflicts, *loaded], Fate.CONFLICT if is_loaded else Fate.HELD)
+        records = {path: record for path in fates if (record := self._next_record(path)) is not None}
+        found = {path: self._present(path) for path in fates if fates[path] in (Fate.APPLY, Fate.OVERWRITE)}
+        return Merge(fates, records, found, list(filter(self._is_named, fates)))
+
+    # Each path by itself
+
+    def _fate_of_sent(self, path: str) -> Fate:
+        old, new = self._old(path), self._digests[path]
+        if new in (old.digest, old.copied_back):
+            return Fate.UNCHANGED
+        if new == self._present(path):
+            return Fate.UNCHANGED if new == FOLDER else Fate.COPIED_BACK
+        if self._is_clusters(path) or any(map(self._is_in_the_way, parents_of(path))):
+            return Fate.CONFLICT
+        return Fate.APPLY
+
+    def _fate_of_missing(self, path: str) -> Fate:
+        old = self._old(path)
+        if self._present(path) == ABSENT:
+            return Fate.UNCHANGED
+        if self._release and old.absent_from == self._release and not self._is_clusters(path):
+            return Fate.APPLY  # a rollback takes away what came after its release
+        database = self._database_of(path)
+        is_stale_journal = database in self._digests
+        if not is_stale_journal and self._is_no_deletion(database or path):
+            return Fate.KEPT
+        if old.digest == ABSENT:  # a container has made it
+            return Fate.HELD if old.copied_back else Fate.UNCHANGED
+        if self._is_clusters(path):
+            return Fate.CONFLICT
+        return Fate.APPLY if is_stale_journal or self._has_evidence(database or path) else Fate.HELD
+
+    def _is_no_deletion(self, path: str) -> bool:
+        state = self._git_state(path)
+        if self._sent.says_nothing_of(path, state):
+            return True
+        gone = [folder for folder in parents_of(path) if folder not in self._sent.folders_with_files]
+        return state == UNTRACKED and bool(gone) and self._has_writes(gone[-1])
+
+    def _has_evidence(self, path: str) -> bool:
+        if self._git_state(path) == IGNORED:
+            return not self._has_writes(self._sent.ignored_folder(path) or "")
+        # A client before 0.6 does not say what git ignores, so a second checkout may never have had the file.
+        checkout = self._sent.facts
+        return bool(checkout.path) or checkout.is_sole or self._old(path).git == TRACKED
+
+    def _is_in_the_way(self, folder: str) -> bool:
+        return self._present(folder) not in (ABSENT, FOLDER) and self._fates.get(folder) is not Fate.APPLY
+
+    # What is the cluster's
+
+    def _is_clusters(self, path: str) -> bool:
+        return any(map(self._is_written, self._with_journals(path)))
+
+    def _is_written(self, path: str) -> bool:
+        old, present = self._old(path), self._present(path)
+        is_ignored_database = present.startswith(SQLITE) and self._git_state(path) == IGNORED
+        return old.is_written or present != old.digest or is_ignored_database
+
+    def _find_writes(self, folder: str) -> bool:
+        if any(map(self._is_written, self._volume.files_below(folder))):
+            return True
+        if folder not in self._digests:
+            return False
+        prefix = posixpath.join(folder, "")
+        sent_before = (path for path, old in self._before.items() if path.startswith(prefix) and old.digest != FOLDER)
+        return any(map(self._is_written, sent_before))
+
+    # Files that belong together
+
+    def _hold_back(self, conflicts: list[str], fate: Fate) -> None:
+        held_folders: dict[int, set[str]] = defaultdict(set)  # by the state of the files that they hold
+        for path in conflicts:
+            if (folder := self._folder_held_by(path)) is not None:
+                held_folders[self._git_state(path)].add(folder)
+        for path in [path for path in self._fates if self._fates[path] is Fate.APPLY]:
+            if is_within(path, held_folders[self._git_state(path)]):
+                self._fates[path] = fate
+
+    def _folder_held_by(self, conflict: str) -> str | None:
+        state, folder = self._git_state(conflict), posixpath.dirname(conflict)
+        if state == IGNORED:
+            return self._sent.ignored_folder(conflict)
+        is_without_git = state == UNTRACKED and folder not in self._sent.tracked_folders
+        # An SQLite database needs no other file, and often lies next to the code.
+        return folder if is_without_git and self._database_of(conflict) is None else None
+
+    def _with_journals(self, path: str) -> list[str]:
+        database = self._database_of(path)
+        return [path] if database is None else [database + ending for ending in ("", *JOURNAL_ENDINGS)]
+
+    def _database_of(self, path: str) -> str | None:
+        return database_of(path, self._is_database)
+
+    def _is_database(self, path: str) -> bool:
+        digests = (self._digests.get(path, ABSENT), self._old(path).digest, self._present(path))
+        return any(digest.startswith(SQLITE) for digest in digests)
+
+    def _git_state(self, path: str) -> int:
+        if path.endswith(JOURNAL_ENDINGS):
+            path = self._database_of(path) or path
+        if path in self._sent.entries:
+            return self._sent.entries[path].git
+        old = self._old(path)
+        return self._sent.state_of_missing(path, old.git, is_folder=old.digest == FOLDER)
+
+    # The user's word
+
+    def _overwrite_where_asked(self) -> None:
+        for path in list(filter(self._is_asked_for, self._fates)) if self._overwrite else ():
+            for member in self._with_journals(path):
+                if self._digests.get(member, ABSENT) != self._present(member) or self._old(member).is_written:
+                    self._fates[member] = Fate.OVERWRITE
+
+    def _is_asked_for(self, path: str) -> bool:
+        if ALL_NAMED in self._overwrite and self._is_named(path):
+            return True
+        is_of_container_alone = path not in self._digests and self._fates[path] is Fate.UNCHANGED
+        is_open = self._fates[path] is not Fate.APPLY and not is_of_container_alone
+        return is_open and is_within(path, self._overwrite) and not is_within(path, self._sent.left_out)
+
+    def _is_named(self, path: str) -> bool:
+        """Say whether this is a change of the deploying checkout, and is not applied."""
+        if self._fates[path] not in _NOT_APPLIED or is_of_git(path):
+            return False
+        if (entry := self._sent.entries.get(path)) is not None:
+            return not entry.is_kept and (not entry.is_folder or self._present(path) != ABSENT)
+        around = (self._database_of(path) or path, *parents_of(path))
+        nearest = next((self._sent.entries[other] for other in around if other in self._digests), None)
+        return self._old(path).digest != FOLDER and not (nearest and nearest.is_kept)
+
+    # The list
+
+    def _old(self, path: str) -> Record:
+        return self._before.get(path, _NO_RECORD)
+
+    def _next_record(self, path: str) -> Record | None:
+        fate, entry, digest = self._fates[path], self._sent.entries.get(path), self._digests.get(path, ABSENT)
+        old = self._old(path)._replace(git=self._git_state(path)) if entry else self._old(path)
+        if fate is Fate.CONFLICT:
+            return old._replace(is_written=True)
+        if fate is Fate.COPIED_BACK:
+            return old._replace(is_written=True, copied_back=digest)
+        if entry is None:
+            return None if fate in (Fate.APPLY, Fate.OVERWRITE) else old
+        if fate is Fate.HELD:
+            return old if path in self._before else None
+        if fate is Fate.UNCHANGED and digest not in (FOLDER, old.digest):
+            return old
+        is_same_kind = old.digest != ABSENT and (old.digest == FOLDER) == entry.is_folder
+        is_deliberate = self._sent.checkout is None or self._sent.checkout.is_sole or is_within(path, self._overwrite)
+        mode = next_mode(old.mode, entry, is_deliberate=is_deliberate or not is_same_kind)
+        if fate is Fate.UNCHANGED:
+            return old._replace(digest=digest, mode=mode)
+        return Record(digest, mode, entry.modified_ns, old.git, absent_from=old.absent_from)
 
 
-def _is_authored(path: str) -> bool:
-    return is_code_or_settings(path) or bool(_OF_SITE.fullmatch(path))
-
-
-def _place(path: str, sent: Container[str]) -> str:
-    """Return the outermost folder around a lost file that the project has lost too, or else the file's own."""
-    place = posixpath.dirname(path)
-    while place and posixpath.dirname(place) not in sent and posixpath.dirname(place):
-        place = posixpath.dirname(place)
-    return place
-
-
-def _actions(
-    path: str, before: Mapping[str, FileState], new: FileState | None, look: Look, yielded: Container[str]
-) -> Iterator[Action]:
-    old, present = before.get(path), look(path)
-    if old is not None and new is not None and old.content == new.content:
-        if present is not None and present[1:] == old[1:] and (present.content == FOLDER) == (old.content == FOLDER):
-            yield Action.SET_OWNER
-    elif _content(present) == _content(new):
-        if new is not None and new.content != FOLDER:
-            yield Action.YIELD
-    elif _is_containers(path, before, look, yielded):
-        yield Action.KEEP
-    elif new is None:
-        yield Action.REMOVE
-    elif old is None or present is None:
-        yield Action.WRITE
-    elif FOLDER in (old.content, new.content):
-        yield from (Action.REMOVE, Action.WRITE)
-    else:
-        yield Action.REWRITE if old[1:] == new[1:] else Action.WRITE
-
-
-def _is_containers(path: str, before: Mapping[str, FileState], look: Look, yielded: Container[str]) -> bool:
-    files = _with_companions(path)
-    if any(one in yielded for one in files):
-        return True
-    return any(_content(look(one)) != _content(before.get(one)) for one in files)
-
-
-def _stands_alone(path: str, before: Mapping[str, FileState], sent: Mapping[str, FileState]) -> bool:
-    """Say whether the file needs no others of its folder."""
-    database = _DATABASE_SUFFIX.sub("", path)
-    is_sqlite = any((_content(files.get(database)) or "").startswith(SQLITE) for files in (before, sent))
-    return is_sqlite or bool(_LOG.fullmatch(posixpath.basename(path))) or _is_authored(path)
-
-
-def _content(state: FileState | None) -> str | None:
-    return None if state is None else state.content
-
-
-def _with_companions(path: str) -> set[str]:
-    database = _DATABASE_SUFFIX.sub("", path)
-    return {path, *(database + suffix for suffix in _OF_DATABASE)}
+_NO_RECORD = Record()

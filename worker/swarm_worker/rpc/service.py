@@ -30,6 +30,7 @@ from swarm_worker.rpc.backups import BackupRpcs
 from swarm_worker.rpc.base import Tasks
 from swarm_worker.rpc.builds import BuildRpcs
 from swarm_worker.rpc.commands import CommandRpcs
+from swarm_worker.rpc.file_previews import FilePreviewRpcs
 from swarm_worker.rpc.images import ImageRpcs
 from swarm_worker.rpc.logs import LogRpcs
 from swarm_worker.rpc.mount_sources import MountSourceRpcs
@@ -78,6 +79,7 @@ class ContainerService(
     BackupRpcs,
     BuildRpcs,
     CommandRpcs,
+    FilePreviewRpcs,
     ImageRpcs,
     LogRpcs,
     MountSourceRpcs,

@@ -1,6 +1,6 @@
 """Unpacks the large files and folders that were sent with a deploy (`swarm_api.spec.archives`).
 
-An archive has no links, so nothing that is written here can leave its folder.
+A link becomes a copy of its file, so nothing that is written here can leave its folder.
 """
 
 import os
@@ -15,6 +15,8 @@ from swarm_api.types_pb2 import FileArchive
 def unpack(archive: FileArchive, root: Path) -> None:
     """Write the archive's file or folder to `root`."""
     for entry in archive.entries:
+        if entry.link_target and not entry.data:
+            continue
         path = root / os.fsdecode(entry.path)
         if entry.is_folder:
             path.mkdir(exist_ok=True)
@@ -22,6 +24,8 @@ def unpack(archive: FileArchive, root: Path) -> None:
             path.write_bytes(entry.data)
         os.chown(path, entry.uid, entry.gid)
         path.chmod(entry.mode & 0o777)
+        if entry.modified_ns:
+            os.utime(path, ns=(entry.modified_ns, entry.modified_ns))
 
 
 def add_mount_points(root: Path, target: str, is_folder_at: Mapping[str, bool]) -> None:

@@ -16,6 +16,7 @@ import structlog
 from swarm_api.images.image_names import digest_in, local_name, needed_images, parse_image, pinned_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.background_tasks import SharedTasks
+from swarm_api.spec.project_folders import filled_mounts
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.states import is_standalone
@@ -27,6 +28,7 @@ from swarm_worker.core.events import (
     DataFound,
     Event,
     FetchAdvanced,
+    FilesPut,
     HooksEnded,
     PullAdvanced,
     Step,
@@ -146,6 +148,8 @@ class TaskExecutor:
                 return await _outcome(task.id, Step.PREPARE, self._prepare(task))
             case effects.Start(task_id):
                 return await _outcome(task_id, Step.START, self._start(effect))
+            case effects.PutFiles(task):
+                return FilesPut(task.id, await self._put_files(task))
             case effects.Inspect(task_id, container_id):
                 inspected = self._run_in(self._starts, self._runtime.inspect, container_id)
                 return await _outcome(task_id, Step.INSPECT, inspected)
@@ -330,6 +334,14 @@ class TaskExecutor:
         unsent = () if start.with_files is None else await self._fill_folders(start.with_files)
         started = await self._run_in(self._starts, self._runtime.start, start.container_id)
         return replace(started, unsent_files=unsent)
+
+    async def _put_files(self, task: Task) -> tuple[str, ...]:
+        """A failure ends no running task. All files of its folders then count as not applied."""
+        try:
+            return await self._fill_folders(task)
+        except (EngineError, OSError, KeyError) as error:
+            log.warning("files not put back", task_id=task.id, error=str(error))
+            return tuple(f"{mount.target}/" for mount in filled_mounts(task.spec.container) if mount.source)
 
     async def _fill_folders(self, task: Task) -> tuple[str, ...]:
         node = await self._node()

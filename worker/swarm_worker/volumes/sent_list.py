@@ -1,56 +1,57 @@
-"""The list of the files that a deploy has put into the volume of a project's folder.
+"""The list of the files that deploys have put into the volume of a project's folder.
 
 While no container has written there, the list lies next to the volume's files. Then it moves among them, so that moves
 and backups carry it. It has only digests, because a web server may hand it out.
+
+It is one JSON object with the fields of `SentList`. In format 2, each of its `files` is the array of a `Record`.
+Format 1 is that of release 0.5: it has no key `format`, a file is `[digest, uid, gid, mode]`, all files have the time
+`filled_ns`, and `yielded` names the written ones. A node writes format 1 until the cluster cannot go back to 0.5.
 """
 
 import json
 import os
 import stat
-from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
-from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
-from swarm_api.spec.project_folders import SQLITE_HEADER, is_cache
+from swarm_api.spec._sent_files import FOLDER, LIST_NAME
+from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
 
-from swarm_worker.core.sent_files import FOLDER, SQLITE, FileState, is_code_or_settings
+from swarm_worker.core.sent_files import Record
+from swarm_worker.volumes.folder_files import FolderFiles, digest_at, entries, read_regular
 
-LIST_NAME = ".raftswarm-sent"
+FORMAT = 2
 _WRITTEN = "written"  # a mark next to the files, which makes that finding final
-_MAX_LIST_BYTES = 4 * 2**20
-_OTHER = "other"  # the content of what no deploy can have sent
+_MAX_LIST_BYTES = 32 * 2**20
 
 
-@dataclass(slots=True)
+class LaterFormatError(OSError):
+    """A later release has written the list."""
+
+
+@dataclass
 class SentList:
     """Paths and names of services are given as their `key_of`."""
 
+    format: int = 1
     release: str = ""  #: the digest of the files; empty until all have arrived
     version: int = 0  #: of the spec that brought them
-    filled_ns: int = 0  #: their time of modification in an unwritten volume
-    files: dict[str, FileState] = field(default_factory=dict)
-    kept: list[str] = field(default_factory=list)  #: those of this release that did not replace a container's
-    yielded: list[str] = field(default_factory=list)  #: those that belong to the containers
+    files: dict[str, Record] = field(default_factory=dict)
+    pending: dict[str, Record] = field(default_factory=dict)  #: what a merge is about to make of these paths
     mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
-    earlier: list[str] = field(default_factory=list)  #: the releases before this one, by which a rollback is known
-    is_loaded: bool = False  #: a dump went into the empty volume, and `files` has the settings that the image made
+    is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
+    overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
 
 
 def key_of(name: str) -> str:
     """Return what stands for a path or a name in the list."""
     return sha256(os.fsencode(name)).hexdigest()[:20]
-
-
-def content_of(path: str, data: bytes) -> str:
-    """Return the `FileState.content` of a file."""
-    kind = SQLITE if data.startswith(SQLITE_HEADER) else ""
-    return kind + sha256(os.fsencode(path) + b"\0" + data).hexdigest()[:20]
 
 
 def is_untouched(folder: Path) -> bool:
@@ -66,22 +67,11 @@ def mark_written(folder: Path) -> None:
 
 
 def read_list(folder: Path) -> SentList:
-    """Return the volume's list; an empty one if a container has deleted or damaged it."""
+    """Return the volume's list; an empty one if a container has deleted or damaged it. Raises OSError."""
+    damaged = (FileNotFoundError, ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError)
     for path in (folder.with_name(LIST_NAME), folder / LIST_NAME):
-        with suppress(OSError, ValueError, TypeError, LookupError, AttributeError, RecursionError):
-            found = SentList(**json.loads(read_regular(str(path), None, _MAX_LIST_BYTES) or b""))
-            return SentList(
-                release=str(found.release),
-                version=int(found.version),
-                filled_ns=int(found.filled_ns),
-                files={key: FileState(str(state[0]), *map(int, state[1:])) for key, state in found.files.items()},
-                kept=list(map(str, found.kept)),
-                yielded=list(map(str, found.yielded)),
-                mount_points=list(map(str, found.mount_points)),
-                services=dict(found.services),
-                earlier=list(map(str, found.earlier)),
-                is_loaded=bool(found.is_loaded),
-            )
+        with suppress(*damaged):
+            return _decoded(json.loads(read_regular(str(path), None, _MAX_LIST_BYTES) or b""))
     return SentList()
 
 
@@ -89,7 +79,7 @@ def write_list(folder: Path, sent: SentList, *, is_inside: bool) -> None:
     """Store the list as a whole."""
     partial = folder.with_name(f"{LIST_NAME}.new")  # out of every container's reach
     with partial.open("w") as file:
-        json.dump(asdict(sent), file)
+        file.write(json.dumps(vars(sent) if sent.format == FORMAT else _in_format_1(sent)))
         os.fchmod(file.fileno(), 0o644)
         file.flush()
         os.fsync(file.fileno())
@@ -98,42 +88,57 @@ def write_list(folder: Path, sent: SentList, *, is_inside: bool) -> None:
     sync_folder(place.parent)
 
 
-def read_regular(name: str, parent: int | None, limit_bytes: int) -> bytes | None:
-    """Return a file's content; None if it is larger, or no regular file. No link is followed."""
-    status = os.stat(name, dir_fd=parent, follow_symlinks=False)
-    if not stat.S_ISREG(status.st_mode) or status.st_size > limit_bytes:
-        return None
-    with os.fdopen(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent), "rb") as file:
-        return file.read(limit_bytes) if stat.S_ISREG(os.fstat(file.fileno()).st_mode) else None
+def _decoded(stored: dict[str, Any]) -> SentList:
+    number = int(stored.get("format", 1))
+    if number > FORMAT:
+        raise LaterFormatError(f"its {LIST_NAME} has the format {number} of a later release; upgrade this node")
+    return SentList(
+        format=number,
+        release=str(stored["release"]),
+        version=int(stored["version"]),
+        files=_records(stored["files"]) if number == FORMAT else _records_of_format_1(stored),
+        pending=_records(stored.get("pending", {})),
+        mount_points=list(map(str, stored["mount_points"])),
+        services=dict(stored["services"]),
+        is_loaded=bool(stored["is_loaded"]),
+        overwritten_ns=int(stored.get("overwritten_ns", 0)),
+    )
 
 
-def state_of(path: str, name: str, parent: int) -> FileState:
-    """Describe the entry `name` of an open folder, which has this path in the volume."""
-    status = os.stat(name, dir_fd=parent, follow_symlinks=False)
-    if stat.S_ISDIR(status.st_mode):
-        content = FOLDER
-    else:
-        data = read_regular(name, parent, MAX_ARCHIVE_BYTES)
-        content = _OTHER if data is None else content_of(path, data)
-    return FileState(content, status.st_uid, status.st_gid, status.st_mode & 0o777)
+def _records(stored: dict[str, list[Any]]) -> dict[str, Record]:
+    kinds = list(map(type, Record()))
+    if any(list(map(type, values)) != kinds for values in stored.values()):
+        raise ValueError
+    return {key: Record(*values) for key, values in stored.items()}
 
 
-def entries(folder: Path, enters: Callable[[str], bool]) -> Iterator[tuple[str, str, int]]:
-    """Yield the path, the name and the open parent of each entry that is no cache. No link is followed."""
-    for inner, folders, names, parent in os.fwalk(folder):
-        prefix = "" if inner == str(folder) else f"{os.path.relpath(inner, folder)}/"
-        found = [name for name in (*folders, *names) if not is_cache(name)]
-        folders[:] = [name for name in folders if not is_cache(name) and enters(prefix + name)]
-        yield from ((prefix + name, name, parent) for name in found)
+def _records_of_format_1(stored: dict[str, Any]) -> dict[str, Record]:
+    written, filled_ns = set(stored["yielded"]), int(stored["filled_ns"])
+    return {
+        key: Record(str(digest), int(mode), filled_ns, is_written=key in written)
+        for key, (digest, _uid, _gid, mode) in stored["files"].items()
+    }
+
+
+def _in_format_1(sent: SentList) -> dict[str, Any]:
+    """Owners are not known any more. Release 0.5 then gives a changed file the owner that was sent."""
+    return {
+        "release": sent.release,
+        "version": sent.version,
+        "filled_ns": max((record.modified_ns for record in sent.files.values()), default=0),
+        "files": {key: [file.copied_back or file.digest, -1, -1, file.mode] for key, file in sent.files.items()},
+        "yielded": [key for key, record in sent.files.items() if record.is_written],
+        "mount_points": sent.mount_points,
+        "services": sent.services,
+        "is_loaded": sent.is_loaded,
+    }
 
 
 def list_before_load(folder: Path) -> SentList:
     """Return the list for a volume that a service has just set up, and into which a dump will be loaded."""
-    found = SentList(is_loaded=True)
-    for path, name, parent in entries(folder, lambda _: True):
-        if is_code_or_settings(path):
-            with suppress(FileNotFoundError):
-                found.files[key_of(path)] = state_of(path, name, parent)
+    found, volume = SentList(is_loaded=True), FolderFiles(folder)
+    for _, path in zip(range(MAX_ARCHIVE_ENTRIES), volume.files_below(""), strict=False):
+        found.files[key_of(path)] = Record(volume.digest(path))
     return found
 
 
@@ -158,7 +163,7 @@ class FolderVolume:
     def _differs(self, sent: SentList) -> bool:
         if not sent.release:  # no container has started with it
             return False
-        missing = {key for key, state in sent.files.items() if state.content != FOLDER}
+        missing = {key for key, record in sent.files.items() if record.digest != FOLDER}
         for path, name, parent in entries(self.folder, lambda _: True):
             with suppress(FileNotFoundError):
                 status, key = os.stat(name, dir_fd=parent, follow_symlinks=False), key_of(path)
@@ -166,8 +171,8 @@ class FolderVolume:
                     continue
                 if key not in missing and (status.st_size or key not in sent.mount_points):
                     return True
-                is_modified = key in missing and status.st_mtime_ns != sent.filled_ns
-                if is_modified and state_of(path, name, parent).content != sent.files[key].content:
+                is_modified = key in missing and status.st_mtime_ns != sent.files[key].modified_ns
+                if is_modified and digest_at(path, name, parent) != sent.files[key].digest:
                     return True
                 missing.discard(key)
         return bool(missing)

@@ -1,0 +1,54 @@
+"""Tells the manager what a release would do to a written folder, so that a deploy can say so before any task starts."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from swarm_api.files.machine_files import on_machine
+from swarm_api.node_volumes_pb2 import PreviewFilesRequest, PreviewFilesResponse
+from swarm_api.spec._sent_files import FOLDER, SentFiles, is_of_git
+from swarm_api.spec.archives import check_tree
+
+from swarm_worker.core.sent_files import ABSENT, Fate
+from swarm_worker.engine.calls import volumes
+from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.volumes.sent_list import read_list
+from swarm_worker.volumes.written_folder import WrittenFolder, merging
+
+
+class FilePreviewRpcs(ContainerRpcs):
+    """PreviewFiles."""
+
+    async def PreviewFiles(self, requests: AsyncIterator[PreviewFilesRequest]) -> PreviewFilesResponse:
+        """Decide the merge, and change nothing."""
+        request = PreviewFilesRequest()
+        async for part in requests:
+            request.MergeFrom(part)
+        volume = await volumes.inspect(self._engine, request.volume)
+        try:
+            return await asyncio.to_thread(preview, on_machine(volume.mountpoint), request)
+        except (OSError, ValueError) as error:
+            raise RefusedError(f"The files of {request.volume} cannot be compared: {error}.") from error
+
+
+def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
+    """Answer for the volume that has its files in this folder."""
+    check_tree(request.files)
+    sent = SentFiles.of(request.files, request.file_name)
+    with merging:
+        written = WrittenFolder(folder, read_list(folder), sent)
+        decided = written.plan(request.overwrite)
+    response = PreviewFilesResponse(not_applied=map(os.fsencode, decided.not_applied))
+    for path, fate in decided.fates.items():
+        found = written.before[path].digest if fate is Fate.KEPT else decided.found.get(path, ABSENT)
+        if found in (ABSENT, FOLDER) or is_of_git(path):
+            continue
+        if fate is Fate.KEPT:
+            response.kept.append(os.fsencode(path))
+        elif path not in sent.entries:
+            response.removed.append(os.fsencode(path))
+        elif fate is Fate.OVERWRITE:
+            response.overwritten.append(os.fsencode(path))
+    return response

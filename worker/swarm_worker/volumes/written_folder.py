@@ -1,0 +1,146 @@
+"""Carries out the merge of `core/sent_files.py` in a volume, and keeps its list true at every moment."""
+
+import posixpath
+import threading
+from collections.abc import Collection, Container, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache, partial
+from pathlib import Path
+
+from swarm_api.spec._sent_files import FOLDER, SentFiles
+
+from swarm_worker.core.sent_files import ABSENT, Fate, Merge, Record, merge
+from swarm_worker.volumes import removed_files
+from swarm_worker.volumes.folder_files import OBSTACLES, Access, FolderFiles, entries
+from swarm_worker.volumes.sent_list import SentList, key_of, write_list
+
+#: Held by whatever reads a list in order to merge.
+merging = threading.Lock()
+
+
+class WrittenFolder:
+    """A volume and a release that is to go into it. All methods raise OSError."""
+
+    def __init__(self, folder: Path, listed: SentList, sent: SentFiles) -> None:
+        self._folder, self._listed, self._sent = folder, listed, sent
+        mount_points = set(listed.mount_points)
+        self._files = FolderFiles(
+            folder, lambda path: key_of(path) in mount_points and key_of(path) not in listed.files
+        )
+        self._aside = cache(partial(removed_files.new_place, folder))
+        self._failed: set[str] = set()
+        self._is_first_release = not listed.release and self._is_owned_as_sent()
+        self.before = self._records_by_path()
+
+    def plan(self, overwrite: Collection[str], release: str = "") -> Merge:
+        """Decide, and change nothing."""
+        is_loaded = self._listed.is_loaded
+        return merge(self.before, self._sent, self._files, release=release, overwrite=overwrite, is_loaded=is_loaded)
+
+    def apply(self, release: str, overwrite: Collection[str], mount_points: Container[str]) -> list[str]:
+        """Merge the files, and update the list, which the caller has to store. Return what is not applied."""
+        decided = self.plan(overwrite, release)
+        records = dict(decided.records)
+        for path in (decided.found.keys() & records.keys()) - self.before.keys():
+            records[path] = records[path]._replace(absent_from=self._listed.release)
+        paths = sorted(path for path in decided.found if path in records or path not in mount_points)
+        if paths:  # after a power cut, our own writes must not look like a container's
+            self._listed.pending = {key_of(path): records.get(path, Record()) for path in paths}
+            write_list(self._folder, self._listed, is_inside=True)
+            self._change_files(paths, decided)
+        for path in (records.keys() & self.before.keys()) - self._failed:
+            self._change_mode(path, records[path].mode)
+        self._update_list(release, records)
+        unapplied = (path for path in self._failed if path in records or decided.found[path] != FOLDER)
+        return [*decided.not_applied, *unapplied]
+
+    def _is_owned_as_sent(self) -> bool:
+        top, access = self._sent.entries.get(""), self._files.access("")
+        return top is None or access is None or (access.uid == top.uid and not self._listed.is_loaded)
+
+    def _records_by_path(self) -> dict[str, Record]:
+        """Find the paths behind the list's keys, and complete the list after an interrupted merge."""
+        listed = self._listed
+        keys = listed.files.keys() | listed.pending.keys()
+        paths = {key: path for path in self._sent.entries if (key := key_of(path)) in keys}
+        if len(paths) < len(keys):
+            present = (path for path, *_ in entries(self._folder, lambda path: key_of(path) in keys))
+            paths |= {key: path for path in present if (key := key_of(path)) in keys}
+        for key, record in listed.pending.items():
+            found = self._files.digest(paths[key]) if key in paths else ABSENT
+            if found == ABSENT:
+                listed.files.pop(key, None)
+            elif found == record.digest:
+                listed.files[key] = record
+        listed.pending = {}
+        return {path: listed.files[key] for key, path in paths.items() if key in listed.files}
+
+    def _change_files(self, paths: list[str], decided: Merge) -> None:
+        access = {path: self._files.access(path) for path in paths if decided.found[path] != FOLDER}
+        for path in reversed(paths):
+            with self._noting_obstacle(path):
+                self._make_way(path, decided)
+        for path in paths:
+            if path in self._failed or (entry := self._sent.entries.get(path)) is None:
+                continue
+            with self._noting_obstacle(path):
+                record, own = decided.records[path], None if entry.is_folder else access.get(path)
+                if self._files.digest(path) not in (ABSENT, decided.found[path]):
+                    raise FileExistsError
+                self._files.write(
+                    path, entry, own or self._first_access(path, record), record.modified_ns, is_synced=True
+                )
+        self._files.sync(paths)
+
+    def _first_access(self, path: str, record: Record) -> Access:
+        """Return the owner of a new file: as it was sent for the volume's first release, and later its folder's."""
+        entry = self._sent.entries[path]
+        if self._is_first_release:
+            return Access(entry.uid, entry.gid, record.mode)
+        return self._files.make_folder(posixpath.dirname(path))._replace(mode=record.mode)
+
+    def _make_way(self, path: str, decided: Merge) -> None:
+        """Take away what is at the path, unless a rename can replace it and the user's own files have had it."""
+        found, entry = decided.found[path], self._sent.entries.get(path)
+        is_asked_for = decided.fates[path] is Fate.OVERWRITE
+        if found == ABSENT or (found == FOLDER and entry is not None and entry.is_folder):
+            return
+        if found == FOLDER and not (is_asked_for and entry):
+            self._files.remove_empty_folder(path)
+        elif is_asked_for:
+            with suppress(FileNotFoundError):
+                self._files.move_to(self._aside(removed_files.OVERWRITTEN), path)
+        elif entry is None or entry.is_folder:
+            if self._files.digest(path) != found:
+                raise FileExistsError
+            self._files.move_to(self._aside(removed_files.REMOVED), path)
+
+    def _change_mode(self, path: str, mode: int) -> None:
+        """Apply a mode that the user has changed, unless a container has changed it too."""
+        old_mode = self.before[path].mode
+        if mode != old_mode and (access := self._files.access(path)) and access.mode == old_mode:
+            self._files.set_access(path, access._replace(mode=mode))
+
+    @contextmanager
+    def _noting_obstacle(self, path: str) -> Iterator[None]:
+        """Leave the path as it is if a running container has changed it since the decision."""
+        try:
+            yield
+        except OSError as error:
+            if error.errno not in OBSTACLES and not isinstance(error, FileExistsError | FileNotFoundError):
+                raise
+            self._failed.add(path)
+
+    def _update_list(self, release: str, records: dict[str, Record]) -> None:
+        listed = self._listed
+        # A file that neither the release nor the volume has was deleted by a container. No rollback brings it back.
+        unfound = set() if listed.is_loaded else listed.files.keys() - set(map(key_of, self.before))
+        files = {
+            key: listed.files[key]._replace(is_written=True) for key in unfound if listed.files[key].digest != FOLDER
+        }
+        files |= {key_of(path): record for path, record in records.items() if path not in self._failed}
+        files |= {key_of(path): self.before[path] for path in self._failed & self.before.keys()}
+        listed.files = files
+        listed.pending = {}
+        listed.release = release
+        listed.is_loaded = False
