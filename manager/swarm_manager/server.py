@@ -102,6 +102,7 @@ from swarm_manager.raft.storage.encrypted_disk import EncryptedDisk, open_folder
 from swarm_manager.raft.storage.measured_disk import MeasuredDisk
 from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
+from swarm_manager.relay.file_previews import FilePreviewer
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_drain import LogDrainRpcs
@@ -297,7 +298,7 @@ class Manager:
 
     def _make_door(self, rules: Mapping[str, Rule], again: Recheck) -> Door:
         pin_images = PinImages(self._store, self._tunnels, self._sessions.is_connected)
-        steps: list[Step] = [MountSurveyor(self._tunnels), pin_images]
+        steps: list[Step] = [MountSurveyor(self._tunnels), pin_images, FilePreviewer(self._tunnels)]
         servicers = {
             "Control": ControlRpcs(self._store, steps, partial(own_file_warnings, self._tunnels)),
             "Containers": ContainerRpcs(

@@ -1,17 +1,18 @@
 """Logs of containers as Docker keeps them and nodes send them, for tests."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, NodeUsage, ReadLogsRequest, ReadLogsResponse
 from swarm_api.log_drain_pb2 import NodeLogDrain
-from swarm_api.node_volumes_pb2 import MountSources
+from swarm_api.node_volumes_pb2 import MountSources, PreviewFilesRequest
 from swarm_manager.errors import ManagerError
 from swarm_worker.logs.listing import LIST_KEPT_LOGS, LogListing
 from swarm_worker.manager_link.tunnels import call_method
+from swarm_worker.rpc.file_previews import preview
 from swarm_worker.rpc.log_search import matching_lines
 
 from tests.unit.engines_with_images import EnginesWithImages
@@ -68,6 +69,7 @@ class LoggingNodes:
     mount_sources: dict[str, MountSources | None] = field(default_factory=dict)  # by node; None: it does not answer
     kept: dict[str, Path | None] = field(default_factory=dict)  # by node, its folder; None: it does not answer
     listings: list[str] = field(default_factory=list)  # the nodes that were asked for their kept logs
+    volume_folder: Callable[[str, str], Path] | None = None  # by node and volume
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def write(self, task_id: str, *frames: Frame) -> None:
@@ -96,6 +98,11 @@ class LoggingNodes:
         if method == "InspectMountSources":
             if (sources := self.mount_sources.get(node_id, MountSources())) is not None:
                 yield sources.SerializeToString()
+            return
+        if method == "PreviewFiles":
+            asked = PreviewFilesRequest.FromString(b"".join([part async for part in requests]))
+            folder = self.volume_folder and self.volume_folder(node_id, asked.volume)
+            yield preview(folder, asked).SerializeToString() if folder else b""
             return
         if method == "ReadLogDrain":
             yield NodeLogDrain(state="sending", progress={"sent_lines": 7}).SerializeToString()

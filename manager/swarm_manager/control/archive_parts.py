@@ -21,7 +21,8 @@ from swarm_manager.store.interface import Store
 async def store_parts(store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse]) -> None:
     """Commit the parts that the deploy would create, unless it would be refused."""
     is_repeated = store.snapshot.requests.get(request.request_id) is not None
-    if request.dry_run or is_repeated or not any(map(is_part, request.configs)):
+    may_have_parts = request.sent_folders or request.is_before_0_5 or any(map(is_part, request.configs))
+    if request.dry_run or is_repeated or not may_have_parts:
         return
     parts: list[ConfigSpec] = []
 

@@ -32,11 +32,12 @@ from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
 from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
-from swarm_manager.control.resource import ResourceServicer, reply_with
+from swarm_manager.control.resource import ResourceServicer, listed, reply_with
 from swarm_manager.control.versions import plan_update, updated_spec, versions_of
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 M = TypeVar("M", bound=Message)
@@ -59,8 +60,10 @@ class DataObjectRpcs(ResourceServicer):
         return GetSecretResponse(secret=await self._get(SECRET, request))
 
     async def GetConfig(self, request: GetRequest) -> GetConfigResponse:
-        """One config."""
-        return GetConfigResponse(config=await self._get(CONFIG, request))
+        """One config. A project's files may be data, so only a user who could mount them gets their content."""
+        config = await self._get(CONFIG, request)
+        may_mount = grants(self._store.snapshot).may("use", CONFIG.noun, permission_name(config))
+        return GetConfigResponse(config=config if may_mount else listed(config))
 
     async def CreateSecret(self, request: CreateSecretRequest) -> CreateSecretResponse:
         """Store a secret under a new name."""

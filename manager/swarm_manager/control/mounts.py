@@ -1,10 +1,11 @@
 """Applies the rules of `core/mounts/` to a request, and refuses what needs the user's consent."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, UpdateServiceRequest
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, FolderUpload, UpdateServiceRequest
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
 from swarm_api.namespaces import is_in
@@ -43,6 +44,9 @@ from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
+from swarm_manager.core.project_files.draft import Draft, FilesError
+from swarm_manager.core.project_files.steps import keep_order, release_files
+from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
 from swarm_manager.core.state.members import members_of
@@ -69,10 +73,20 @@ class MountReview:
         self._findings = Findings()
         self._had = _services_of_stack(before, request.name)
         self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
-        request = with_writable_folders(before, request, self._latest, self._findings)
+        self.files = Draft(before, request, self._latest, self._findings)
+        if keeps_files:
+            with _refusing():
+                release_files(self.files, survey or {})
+        request = with_writable_folders(before, self.files.request, self._latest, self._findings)
         request = with_kept_files(before, request, self._latest, self._findings) if keeps_files else request
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
+        keep_order(self.files, self.request)
+
+    def uploads(self, after: View) -> list[FolderUpload]:
+        """Return the data that have to be on a node before this deploy."""
+        with _refusing():
+            return list(due_uploads(self.files, after, self._survey or {}))
 
     def terms(self, after: View) -> MountTerms:
         """Return what the admission has to know of the deploy."""
@@ -108,7 +122,16 @@ class MountReview:
     def _records(self, after: View, services: Sequence[Service]) -> dict[str, Volume]:
         names = set(map(name_of, services))
         records = {name_of(volume): volume for volume in volumes_left_by(after, names)}
+        records |= claimed_uploads(self.files, services)
         return records | inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    try:
+        yield
+    except FilesError as error:
+        raise RefusedError(str(error)) from None
 
 
 def _services_of_stack(view: View, stack: str) -> set[str]:

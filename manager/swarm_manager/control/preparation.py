@@ -28,6 +28,7 @@ class Prepared(Generic[R]):
 
     request: R
     warnings: list[str] = field(default_factory=list)  # for the reply
+    notes: list[str] = field(default_factory=list)  # for the reply to a deploy
     are_images_pending: bool = False  # the request is not decided; its caller repeats it
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
     image_platforms: dict[str, list[Platform]] = field(default_factory=dict)  # of new images, by the service's name

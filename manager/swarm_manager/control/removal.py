@@ -1,6 +1,6 @@
 """Removes stacks, and deletes volumes with their data.  Each request is one commit, and the leader does the rest."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from swarm_api.control_pb2 import (
@@ -27,6 +27,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
+from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.follow_checks import take_down
 from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
@@ -36,6 +37,13 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
 from swarm_manager.control.writes import rehearse, write
+from swarm_manager.core.project_files.deployed_folders import (
+    config_names,
+    folders_to_keep,
+    kept_folders,
+    record_of,
+    stack_configs,
+)
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
@@ -104,6 +112,8 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
         response.changes.extend(_used_by_others(view, name))
         if not removal.kept:
             changes.delete(stack)
+    elif request.remove_volumes and not request.services:
+        response.changes.extend(_remove_kept_files(view, changes, name))
     for volume, reason in removal.volumes(visible(view, VOLUME)):
         if reason:
             response.changes.append(_kept(volume, reason))
@@ -127,7 +137,8 @@ def _remove_members(
 
     services = [service for service in members_of(view, SERVICE, stack) if name_of(service) in names]
     networks = unused(NETWORK)
-    data_objects = [*unused(SECRET), *unused(CONFIG)]
+    kept_files, records = _keep_files(view, changes, request, stack, names)
+    data_objects = [*unused(SECRET), *(config for config in unused(CONFIG) if name_of(config) not in kept_files)]
     for obj in (*services, *networks):
         removed = leaving(obj)
         if isinstance(removed, Service):
@@ -140,7 +151,32 @@ def _remove_members(
             note_before_down(view, changes, service, with_volumes=request.remove_volumes)
     for obj in data_objects:
         changes.delete(obj)
-    return list(map(_removed, (*services, *networks, *data_objects)))
+    return [*map(_removed, (*services, *networks, *data_objects)), *records]
+
+
+def _keep_files(
+    view: View, changes: ChangeSetBuilder, request: RemoveStackRequest, stack: str, services: Collection[str]
+) -> tuple[set[str], list[StackChange]]:
+    """Keep the files that only the cluster may have. Return the names of their configs, and what to tell of them."""
+    earlier = kept_folders(stack_configs(view, stack)).values()
+    if request.remove_volumes:
+        return config_names(stack, earlier if request.services else ()), []
+    folders = list(folders_to_keep(view, stack, services))
+    told = []
+    for folder in (folder for folder in folders if not view.named(CONFIG, record_of(stack, folder).annotations.name)):
+        record = new_data_object(view, record_of(stack, folder))
+        changes.followers.add(record.id)
+        changes.create(record)
+        told.append(_kept(record, f"has the files of {folder.mount.target} until 'down --volumes'"))
+    return config_names(stack, [*earlier, *folders]), told
+
+
+def _remove_kept_files(view: View, changes: ChangeSetBuilder, stack: str) -> Iterator[StackChange]:
+    names = config_names(stack, kept_folders(stack_configs(view, stack)).values())
+    for config in members_of(view, CONFIG, stack):
+        if name_of(config) in names and not users_of(view, config.id):
+            changes.delete(config)
+            yield _removed(config)
 
 
 def _used_by_others(view: View, stack: str) -> Iterator[StackChange]:

@@ -5,7 +5,7 @@ whole request is decided in one transaction, in which services already see its n
 is accepted or refused as a whole.
 """
 
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, cast
 
 from swarm_api.compose._notes import Note
@@ -36,7 +36,7 @@ from swarm_api.kinds import (
     redacted,
 )
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Config, Network, Service, Stack
+from swarm_api.objects_pb2 import Config, FileOverwrite, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
@@ -52,6 +52,7 @@ from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import held_updates
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.data_objects import new_data_object, require_comparison
+from swarm_manager.control.folder_uploads import after_uploads, due_upload
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
@@ -85,6 +86,9 @@ from swarm_manager.core.orchestrate.missing_images import hold_for_missing_image
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED
+from swarm_manager.core.project_files.deployed_folders import still_kept
+from swarm_manager.core.project_files.steps import overwrite_paths
+from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
@@ -136,14 +140,17 @@ class StackRpcs(PreparingServicer):
             follow_checks.refuse_takeover(snapshot, response.changes)
             hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
+            response.notes.extend(prepared.notes)
             response.warnings.extend(follow_checks.warnings_of_orphans(snapshot, prepared.request))
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             follow_checks.record_attempt(snapshot, changes)
             return response
 
+        if (upload := await due_upload(self._store, request, decide)) is not None:
+            return DeployStackResponse(upload=upload)
         await store_parts(self._store, prepared.request, decide)
-        deployed = await self._deploy(request, decide)
+        deployed = await self._deploy(request, partial(after_uploads, decide))
         notes = [remark_of(warning) for warning in warnings if isinstance(warning, Note)]
         for remark in deployed.remarks:
             if remark in notes:
@@ -212,7 +219,7 @@ class Deployment:
         self._changes = changes
         self._mounts = MountReview(snapshot, request, survey, keeps_files=not restores)
         self._request = self._mounts.request
-        if request.folder_mounts:
+        if self._request.folder_mounts:
             check_spec(self._request)
         self._summary: list[StackChange] = []
         self._followers: dict[str, Service] = {}  # not in the request, but use a secret or config whose data changes
@@ -230,7 +237,8 @@ class Deployment:
         for secret in request.secrets:
             self._deploy_data_object(SECRET, self._labelled(secret))
         mounted_parts = part_names(request.services)
-        for config in request.configs:
+        configs = {config.annotations.name: config for config in request.configs} | self._mounts.files.new_parts
+        for config in configs.values():
             if not is_part(config) or config.annotations.name in mounted_parts:
                 self._deploy_data_object(CONFIG, self._labelled(config))
         self._release_ports()
@@ -257,6 +265,8 @@ class Deployment:
         )
         response.warnings.extend(warnings)
         response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
+        if (uploads := self._mounts.uploads(self._txn)) and not request.dry_run:
+            response.upload.CopyFrom(uploads[0])
         self._changes.mounts = self._mounts.terms(self._txn)
         return response
 
@@ -287,7 +297,8 @@ class Deployment:
         elif stack != known:
             stack.ClearField("deployed_version")
             changes.update(stack)
-        for part in unused_parts(self._before, self._txn, request.name, stack_history.parts_of(stack.history)):
+        needed = stack_history.parts_of(stack.history) | still_kept(self._txn, request.name)
+        for part in unused_parts(self._before, self._txn, request.name, needed):
             changes.followers.add(part.id)
             changes.delete(part)
         # The audit log names only the first objects of a large change.
@@ -415,7 +426,7 @@ class Deployment:
         found = self._existing(SERVICE, spec.annotations.name)
         existing = None if found is None else self._before.services.get(found.id)
         if found is None or existing is None:
-            self._create(new_service(self._txn, spec, is_rollback=bool(self._restores)))
+            self._create(self._with_overwrite(new_service(self._txn, spec, is_rollback=bool(self._restores))))
             return
         stays_replicated = existing.spec.HasField("replicated") and mode_of(spec) == "replicated"
         follows_load = spec.HasField("autoscale") and spec.replicated.replicas > 0
@@ -425,7 +436,7 @@ class Deployment:
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
         resolved = resolve_spec(self._txn, spec, existing, is_rollback=bool(self._restores))
-        changed = self._with_spec(existing, within_range(resolved))
+        changed = self._with_overwrite(self._with_spec(existing, within_range(resolved)))
         if existing.retiring.pruned:  # it was reported as removed, and comes back with the tasks that it still has
             changed = copy_of(changed)
             changed.retiring.pruned = False
@@ -449,8 +460,20 @@ class Deployment:
         if gets_new_tasks and self._restores:
             return returned_to(service, spec, at)
         changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
-        if not gets_new_tasks and spec.annotations.name in self._request.recreate:
+        name = spec.annotations.name
+        must_reopen_files = overwrite_paths(self._mounts.files, name) and not is_job(spec)
+        if not gets_new_tasks and (name in self._request.recreate or must_reopen_files):
             return restarted(changed, caller_name(), at)
+        return changed
+
+    def _with_overwrite(self, service: Service) -> Service:
+        """Return the service with the user's consent that its next tasks replace written files."""
+        paths = overwrite_paths(self._mounts.files, name_of(service))
+        if not paths:
+            return service
+        consent = FileOverwrite(asked_ns=ns(self._changes.now), paths=paths, release=release_of(service.spec))
+        changed = copy_of(service)
+        changed.file_overwrite.CopyFrom(consent)
         return changed
 
     def _pair_releases(self) -> None:

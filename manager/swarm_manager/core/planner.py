@@ -31,6 +31,7 @@ from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.data_waits import DataWaits, possible_heirs
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.folder_orders import give_folder_orders
 from swarm_manager.core.orchestrate.found_data import judge_reports
 from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.hostnames import give_hostnames
@@ -154,6 +155,7 @@ def plan(
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
     give_hostnames(txn, assigned)
+    give_folder_orders(txn, scope.services | {task.service_id for task in assigned}, covers)
     charge_plan(txn, scope.services)
     retire(txn, covers)
     _allocate_gateways(txn, scope, assigned)

@@ -1,7 +1,7 @@
 """Before a spec or a move is decided, asks the nodes what they have of the folders and volumes that it names."""
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -20,7 +20,7 @@ from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
-from swarm_api.types_pb2 import FoundData
+from swarm_api.types_pb2 import FoundData, Mount
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
@@ -34,6 +34,7 @@ from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place, new_paths
 from swarm_manager.core.mounts.volume_settings import with_new_settings
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, why_lost
@@ -64,7 +65,9 @@ class MountSurveyor:
                 prepared.found_data = await self._ask_target(view, request)
             return
         if isinstance(request, DeployStackRequest):
-            question, node_ids = _question(view, request.services)
+            offered = {folder.node_path for folder in request.sent_folders if folder.node_path}
+            specs = [_without_forbidden_offers(view, spec, offered) for spec in request.services]
+            question, node_ids = _question(view, specs, offered)
         elif _has_new_mounts(view, request.spec):
             check_spec(request.spec)
             verb = "update" if isinstance(request, UpdateServiceRequest) else "create"
@@ -120,7 +123,9 @@ def _has_new_mounts(view: View, spec: ServiceSpec) -> bool:
     return bool(new_paths(view, spec)) or any(with_new_settings(view, spec))
 
 
-def _question(view: View, specs: Sequence[ServiceSpec]) -> tuple[InspectMountSourcesRequest, set[str]]:
+def _question(
+    view: View, specs: Sequence[ServiceSpec], offered: Collection[str] = ()
+) -> tuple[InspectMountSourcesRequest, set[str]]:
     """Return what to ask, and which nodes.  A deploy without folders and without new settings asks none."""
     paths: set[str] = set()
     volumes: set[str] = set()
@@ -129,6 +134,7 @@ def _question(view: View, specs: Sequence[ServiceSpec]) -> tuple[InspectMountSou
         require(view, ["create", "update"], SERVICE.noun, spec.annotations.name)
         _refuse_forbidden_binds(view, spec)
         paths.update(folders_to_place(spec))
+        paths.update(mount.source for mount in _binds_of(spec, offered))
         for mount, _ in with_new_settings(view, spec):
             if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
                 volumes.add(mount.source)
@@ -141,15 +147,30 @@ def _question(view: View, specs: Sequence[ServiceSpec]) -> tuple[InspectMountSou
     return question, set(view.nodes) if paths else node_ids
 
 
+def _binds_of(spec: ServiceSpec, paths: Collection[str]) -> list[Mount]:
+    return [mount for mount in spec.task.container.mounts if mount.type == Mount.TYPE_BIND and mount.source in paths]
+
+
+def _without_forbidden_offers(view: View, spec: ServiceSpec, offered: Collection[str]) -> ServiceSpec:
+    """A folder that the client can upload needs no permission for its path, as long as no node looks there."""
+    forbidden = [mount for mount in _binds_of(spec, offered) if _is_forbidden(view, spec.annotations.name, [mount])]
+    allowed = copy_of(spec) if forbidden else spec
+    for mount in forbidden:
+        allowed.task.container.mounts.remove(mount)
+    return allowed
+
+
 def _refuse_forbidden_binds(view: View, spec: ServiceSpec) -> None:
     """Refuse as the decision would, but before a node looks at a path that the service neither has nor may get."""
     name = spec.annotations.name
+    if bound_paths(spec.task) and _is_forbidden(view, name, spec.task.container.mounts):
+        refuse_privileges(view, spec, view.named(SERVICE, name))
 
-    def forbidden(task: TaskSpec) -> set[str]:
-        only_mounts = TaskSpec(container=ContainerSpec(mounts=task.container.mounts))
-        return set(privileges(only_mounts, *policy_of(view.cluster, name)))
 
-    existing = view.named(SERVICE, name)
-    had = set() if existing is None else forbidden(existing.spec.task)
-    if bound_paths(spec.task) and forbidden(spec.task) - had:
-        refuse_privileges(view, spec, existing)
+def _is_forbidden(view: View, service: str, mounts: Iterable[Mount]) -> bool:
+    def needs(these: Iterable[Mount]) -> set[str]:
+        return set(privileges(TaskSpec(container=ContainerSpec(mounts=these)), *policy_of(view.cluster, service)))
+
+    existing = view.named(SERVICE, service)
+    had = set() if existing is None else needs(existing.spec.task.container.mounts)
+    return bool(needs(mounts) - had)

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from swarm_api import releases
 from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.backup_targets_pb2 import AddBackupTargetRequest
+from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.features import feature_refusal, may_have_new_feature, new_feature
 
 from swarm_manager.errors import RefusedError
@@ -48,7 +49,11 @@ def set_earlier_defaults(caller: Caller, request: Message) -> None:
 
     This comes before a call is forwarded, because only the first manager sees the client's version.
     """
-    if caller.earlier_release is None or caller.earlier_release >= releases.Release(0, 4):
+    if caller.earlier_release is None or caller.earlier_release >= releases.Release(0, 5):
+        return
+    if isinstance(request, DeployStackRequest) and not request.HasField("compose"):  # the manager reads a text itself
+        request.is_before_0_5 = True
+    if caller.earlier_release >= releases.Release(0, 4):
         return
     if isinstance(request, AddBackupTargetRequest) and not request.spec.HasField("min_age_s"):
         request.spec.min_age_s = 0

@@ -47,6 +47,7 @@ from swarm_manager.http.docker.view import DockerViewRpcs
 from swarm_manager.membership.service import MembershipRpcs
 from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
+from swarm_manager.relay.file_previews import FilePreviewer
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.log_drain import LogDrainRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
@@ -146,7 +147,9 @@ def handlers_of(
 
     tunnels = Tunnels(dial, str)
     servicers = {
-        "Control": ControlRpcs(store, [MountSurveyor(nodes), PinImages(store, nodes)] if nodes else []),
+        "Control": ControlRpcs(
+            store, [MountSurveyor(nodes), PinImages(store, nodes), FilePreviewer(nodes)] if nodes else []
+        ),
         "Containers": ContainerRpcs(store, nodes or tunnels, record, ask),
         "Ca": CaRpcs(store),
         "Routes": RouteRpcs(store),

@@ -5,9 +5,10 @@ from contextlib import nullcontext
 from unittest.mock import Mock
 
 import pytest
-from swarm_api.control_pb2 import DeployStackRequest, RemoveStackRequest
+from swarm_api.control_pb2 import DeployStackRequest, GetRequest, RemoveStackRequest
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Stack
+from swarm_api.objects_pb2 import Config, Service, Stack
+from swarm_api.spec.archives import new_part
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import Mount
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -56,3 +57,22 @@ async def test_a_removal_names_only_services_that_its_caller_may_see(role: str, 
     response = await ControlRpcs(store).RemoveStack(request)
     assert ("auditor" in str(unknown.value), "auditor" in str(response)) == (sees, sees)
     assert not store.snapshot.services[hidden.id].pending_delete
+
+
+async def test_a_folder_that_can_be_uploaded_needs_no_permission_for_its_path():
+    strict, nodes = cluster(), Mock(call=Mock(side_effect=no_paths))
+    strict.spec.policy = PRIVILEGE_POLICY_RESTRICTED
+    store = furnished(strict, node("n1"), person("bob", "deployer@shop"))
+    request = DeployStackRequest(name="shop", services=[service("shop_db", "/home/bob/db").spec])
+    request.sent_folders.add(node_path="/home/bob/db")
+    set_caller(Caller(USER, "bob"), "DeployStack")
+    await MountSurveyor(nodes)(store.snapshot, Prepared(request))
+    assert not nodes.call.called
+
+
+@pytest.mark.parametrize(("role", "data"), [("viewer", b""), ("deployer@shop", b"salaries")])
+async def test_only_a_user_who_could_mount_a_projects_files_reads_them(role, data):
+    part = Config(id="c1", spec=new_part("shop", "files-1", b"salaries"))
+    store = furnished(cluster(), part, person("bob", role))
+    set_caller(Caller(USER, "bob"), "GetConfig")
+    assert (await ControlRpcs(store).GetConfig(GetRequest(id="c1"))).config.spec.data == data

@@ -35,6 +35,7 @@ _NO_ALERTS = frozenset(
         "quorum_lost",
         "route_hidden",
         "follow_suspended",
+        "files_not_applied",
     }
 )
 _FILLING_SHARE = 0.9

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import files_digest, first_volume, folder_of_volume, inherit_folder, open_folders
@@ -22,7 +23,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_STARTING, Mount, PortConfig
 
 from swarm_manager.core.data.claims import claim_of, has_claim
-from swarm_manager.core.data.copies import Copy, folder_copies_by_age, is_of_machine
+from swarm_manager.core.data.copies import Copy, copies_of, folder_copies_by_age, is_of_machine, records_of
 from swarm_manager.core.data.homes import homes
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -31,6 +32,21 @@ from swarm_manager.core.state.snapshot import View
 _by_folder = Lookup(
     SERVICE, lambda service: filter(None, (mount.project_folder for mount in service.spec.task.container.mounts))
 )
+
+
+def knows_checkouts(view: View) -> bool:
+    """Say whether all nodes read what git knows of sent files."""
+    return cluster_version(view.cluster) >= Release(0, 6)
+
+
+def volume_mounts(folder: str) -> tuple[Mount, Mount]:
+    """Return a mount for each kind of volume that a folder may have: one that began with files, or empty."""
+    return Mount(type=Mount.TYPE_VOLUME, project_folder=folder), Mount(type=Mount.TYPE_VOLUME, source=folder)
+
+
+def has_volume(view: View, folder: str) -> bool:
+    """Say whether a node holds the folder's data."""
+    return any(copies_of(view, record) for mount in volume_mounts(folder) for record in records_of(view, mount))
 
 
 def services_with(view: View, folder: str) -> list[Service]:
@@ -123,11 +139,19 @@ def has_written_folders(view: View, service: Service) -> bool:
 def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
     """Return where the other services of the task's folders run, if data may come to hold both apart."""
     folders = {mount.project_folder for mount in open_folders(task.spec.container)}
-    if not (folders and _may_write(task)) or view.services[task.service_id].spec.replicated.replicas > 1:
+    if not (folders and _may_write(task)):
         return set()
-    fellows = {service.id for folder in folders for service in services_with(view, folder)} - {task.service_id}
+    fellows = {service.id for folder in folders for service in services_with(view, folder)}
+    if not begins_with_database(task):
+        is_spread = view.services[task.service_id].spec.replicated.replicas > 1
+        fellows = set() if is_spread else fellows - {task.service_id}
     tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
     return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other)}
+
+
+def begins_with_database(task: Task) -> bool:
+    """Say whether a folder will count as written once the task starts, so that all replicas belong on one node."""
+    return any(mount.has_ignored_database and not mount.read_only for mount in open_folders(task.spec.container))
 
 
 def _may_write(task: Task) -> bool:

@@ -21,7 +21,7 @@ from swarm_manager.core.state.earlier_services import is_of_0_4
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
-_EMPTY_FILE_OF_0_4 = b"\n"
+EMPTY_FILE_OF_0_4 = b"\n"
 
 
 def with_writable_folders(
@@ -78,7 +78,8 @@ def _kept_folders(
             if not folder.mount.read_only:
                 findings.warnings.append(
                     f"At {target}, service {name} has read-only copies of your files, and loses what it writes there. "
-                    "Deploy once with --allow-mount-changes to keep that from then on, or add ':ro' to the mount."
+                    "Add ':ro' to the mount if that is intended. Otherwise first copy its files into your folder with "
+                    f"'swarm-cli cp {name}:{target}/. FOLDER', and then deploy once with --allow-mount-changes."
                 )
 
 
@@ -125,5 +126,5 @@ def _tidy_configs(view: View, request: DeployStackRequest) -> None:
         known = view.named(CONFIG, config.annotations.name)
         if request.folder_mounts and config.annotations.name not in used:
             request.configs.remove(config)
-        elif known and known.spec.data == _EMPTY_FILE_OF_0_4 and not (config.data or request.allow_mount_changes):
-            config.data = _EMPTY_FILE_OF_0_4
+        elif known and known.spec.data == EMPTY_FILE_OF_0_4 and not (config.data or request.allow_mount_changes):
+            config.data = EMPTY_FILE_OF_0_4

@@ -7,7 +7,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, created_ns, slot_key
-from swarm_manager.core.orchestrate.slot_release import fallback_revision
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, new_fallback
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.times import ns
 
@@ -36,5 +36,6 @@ def replace_successors(reconciler: ServiceReconciler, task: Task, data: str, lac
         successor = reconciler.create(slot, task, ns(last.start_after), is_update=not reconciler.is_outdated(last))
         is_of_fallback = last.fallback.release == reconciler.release_of(task) != reconciler.release_of(successor)
         if is_of_fallback and fallback_revision(reconciler.txn, reconciler.service, last):
-            successor.fallback.release = last.fallback.release
-            successor.fallback.data = data
+            release = last.fallback.release
+            fallback = new_fallback(reconciler.txn, reconciler.service, release, data, successor.spec, task.spec)
+            successor.fallback.CopyFrom(fallback)

@@ -24,6 +24,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.data.inherited_mounts import anonymous_targets
 from swarm_manager.core.data.project_folders import folder_warnings
+from swarm_manager.core.data.unapplied_files import files_not_applied, not_applied
 from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.data_search import newcomers
@@ -79,8 +80,10 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
         found.verdict, found.reason = found.VERDICT_FAILED, reason
     if found.verdict == found.VERDICT_CONVERGED:
         found.anonymous_targets.extend(anonymous_targets(wanted))
-        found.unsent_files.extend(sorted({path for task in wanted for path in task.status.container.unsent_files}))
+        found.unsent_files.extend(files_not_applied(view, service))
         found.folder_warnings.extend(folder_warnings(view, wanted))
+        if found.unsent_files:
+            found.folder_warnings.append(not_applied(found.unsent_files))
     return found
 
 

@@ -5,11 +5,16 @@ is paused or waits for a dependency, the release from before it.
 
 A task of an update names the release that its slot had as its *fallback*, which stays held until the update is over.
 The slot loses its fallback once the new release has run on their common data, because old code could damage those.
+That does not hold for a written folder of the project which the release has changed: it takes its files with it.
 """
 
-from swarm_api.objects_pb2 import Service, SpecRevision, Task
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
+from swarm_api.objects_pb2 import Fallback, Service, SpecRevision, Task
+from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount, folder_of_volume
+from swarm_api.spec.written_data import common_data, written_data
+from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING, Mount
 
+from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.releases import (
@@ -37,6 +42,31 @@ def kept_revision(view: View, service: Service, slot_number: int, replaces: Task
     if revision is None and service.rollout.stalled:
         revision = _for_new_slot(service, slot_number)
     return revision if revision is not None and _can_start(view, revision) else None
+
+
+def new_fallback(view: View, service: Service, release: bytes, data: str, new: TaskSpec, old: TaskSpec) -> Fallback:
+    """Return the fallback from `new` to the release of `old`, both of which write `data`."""
+    changed = _changed_folders(new.container, old.container)
+    if not (data and changed and knows_checkouts(view)) or new.container.image != old.container.image:
+        return Fallback(release=release, data=data)
+    # A folder of code often goes into a built image too. With any other folder, another image may be an upgrade.
+    is_same_program = new.container.image_pin == old.container.image_pin or any(
+        one.has_tracked_files for one in changed
+    )
+    folders = set(map(folder_of_mount, changed))
+    written = {data, *written_data(new)}
+    other_data = {name for name in written if (folder_of_volume(name) or name) not in folders}
+    runs_on_in_other_slots = service.spec.replicated.replicas > 1
+    has_other_data = data in other_data or common_data(other_data, written_data(old))
+    if is_same_program and written != other_data and (runs_on_in_other_slots or not has_other_data):
+        return Fallback(release=release, returns_files=True)
+    return Fallback(release=release, data=data)
+
+
+def _changed_folders(new: ContainerSpec, old: ContainerSpec) -> list[Mount]:
+    had = {folder_of_mount(mount): files_digest(old, mount) for mount in filled_mounts(old)}
+    common = (mount for mount in filled_mounts(new) if folder_of_mount(mount) in had)
+    return [mount for mount in common if had[folder_of_mount(mount)] != files_digest(new, mount)]
 
 
 def has_fallback(service: Service, task: Task) -> bool:

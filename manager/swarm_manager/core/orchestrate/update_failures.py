@@ -29,7 +29,7 @@ from swarm_manager.core.orchestrate.failed_dependencies import does_without, has
 from swarm_manager.core.orchestrate.handover import has_heir
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback
+from swarm_manager.core.orchestrate.slot_release import fallback_revision, has_fallback, new_fallback
 from swarm_manager.core.orchestrate.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
@@ -91,12 +91,12 @@ def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, i
     data = common_data(written_data(spec), written_data(old.spec)) or ""
     if earlier := fallback_revision(reconciler.txn, service, old):  # an update before this one did not finish
         data = common_data(written_data(spec), written_data(earlier.spec.task)) or data
-        return Fallback(release=old.fallback.release, data=data)
+        return new_fallback(reconciler.txn, service, old.fallback.release, data, spec, earlier.spec.task)
     own = (task for task in slot.tasks.values() if not reconciler.differs_from(old)(task))
     has_worked = old.falls_back or (any(map(was_proven, own)) and old.status.state != TASK_STATE_COMPLETE)
     if not has_worked or not reconciler.is_held(old) or (is_broken and not _works_again(reconciler, old)):
         return None
-    return Fallback(release=reconciler.release_of(old), data=data)
+    return new_fallback(reconciler.txn, service, reconciler.release_of(old), data, spec, old.spec)
 
 
 def _works_again(reconciler: ServiceReconciler, task: Task) -> bool:

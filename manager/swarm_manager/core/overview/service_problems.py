@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.overview.autoscaling import autoscale_problems
 from swarm_manager.core.overview.problems import sentence
+from swarm_manager.core.overview.project_files import file_problems
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.snapshot import View
@@ -60,6 +61,7 @@ def service_problems(
         yield _blocked_update(service)
     elif now_ns < rollback_news_ends_ns(service):
         yield _rollback(view, service)
+    yield from file_problems(view, service)
     yield from autoscale_problems(view, service, now_ns)
 
 

@@ -25,7 +25,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.mounts import has_local_volumes
-from swarm_manager.core.data.project_folders import nodes_of_fellow_writers
+from swarm_manager.core.data.project_folders import begins_with_database, nodes_of_fellow_writers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
@@ -128,6 +128,10 @@ class _Placer:
             self._finish_group(first)
             if pinned or free:
                 self.place_group([*pinned, *free])
+            return
+        if len(free) > 1 and begins_with_database(first):
+            for task in (*pinned, *free):  # each follows those before it
+                self.place_group([task])
             return
         if len(free) > 1 and any(affinity.is_first for affinity in affinities):
             self.place_group([*pinned, free[0]])

@@ -1,0 +1,29 @@
+"""The changes that have not reached a written folder. A deploy, its wait and `status` name them in the same words."""
+
+from collections.abc import Iterable
+
+from swarm_api.objects_pb2 import Service
+from swarm_api.states import is_wanted
+from swarm_api.text._file_names import listed
+
+from swarm_manager.core.state.snapshot import View
+
+HOW_TO_APPLY = (
+    "deploy with --overwrite-files to replace the cluster's version of them all, or with --overwrite-files=PATH for one"
+)
+
+
+def files_not_applied(view: View, service: Service) -> list[str]:
+    """Return the containers' paths at which the service's tasks lack a change of the project."""
+    wanted = filter(is_wanted, view.tasks_of_service(service.id).values())
+    return sorted({path for task in wanted for path in task.status.container.unsent_files})
+
+
+def why_not_applied(paths: Iterable[str]) -> str:
+    """Return the reason for these paths of a container."""
+    return f"Your changes to {listed(paths)} were not applied, because the cluster has its own data there."
+
+
+def not_applied(paths: Iterable[str]) -> str:
+    """Return the reason with its remedy."""
+    return f"{why_not_applied(paths)} If you want yours, {HOW_TO_APPLY}."

@@ -1,0 +1,61 @@
+"""Problems with the writable folders of a service's project."""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
+from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.types_pb2 import Mount, Remedy
+
+from swarm_manager.core.data.copies import copies_of, holds_data, place_of, records_of
+from swarm_manager.core.data.unapplied_files import HOW_TO_APPLY, files_not_applied, why_not_applied
+from swarm_manager.core.state.snapshot import View
+
+_NAMED_COPIES = 5
+
+
+def file_problems(view: View, service: Service) -> Iterator[Problem]:
+    """Yield a problem if a folder has several copies that differ, and one if changes were not applied."""
+    mounts = list(filter(folder_of_mount, service.spec.task.container.mounts))
+    if not mounts:
+        return
+    splits = (
+        ()
+        if is_on_every_node(service.spec)
+        else (_split(view, service, mount) for mount in mounts if not mount.read_only)
+    )
+    if problem := next(filter(None, splits), None):
+        yield problem
+    if paths := files_not_applied(view, service):
+        yield Problem(
+            kind="files_not_applied",
+            severity=SEVERITY_WARNING,
+            title=f"{name_of(service)} lacks changes to its files",
+            reason=why_not_applied(paths),
+            remedy=Remedy(
+                action="Undo your changes or copy the cluster's files into the project, and deploy again.",
+                cli=f"undo your changes to keep the cluster's files, or {HOW_TO_APPLY}",
+            ),
+        )
+
+
+def _split(view: View, service: Service, mount: Mount) -> Problem | None:
+    copies = [
+        (volume, copy) for volume in records_of(view, mount) for copy in copies_of(view, volume) if holds_data(copy)
+    ]
+    if len(copies) < 2:
+        return None
+    places = sorted(f"{name_of(volume)} on {place_of(view, copy)}" for volume, copy in copies)
+    return Problem(
+        kind="folder_split",
+        severity=SEVERITY_WARNING,
+        title=f"The folder at {mount.target} of {name_of(service)} is split into {len(copies)} copies",
+        reason=f"What is written in one is missing in the others: {', '.join(places[:_NAMED_COPIES])}.",
+        remedy=Remedy(
+            action="Stop the service, save all copies, and delete all but one. Then add what that one lacks.",
+            cli="stop the service, save each copy with 'swarm-cli volume backup --node NODE NAME FILE', and only then "
+            "delete all but one with 'swarm-cli volume rm --node NODE NAME'",
+        ),
+    )

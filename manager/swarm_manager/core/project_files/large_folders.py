@@ -1,0 +1,156 @@
+"""Decides about a folder that does not fit into a deploy: it is a path on the nodes, or its data are uploaded once.
+
+The request binds the path, as release 0.5 does, and offers mounts with the files that do fit.
+"""
+
+import os
+import posixpath
+
+from swarm_api.control_pb2 import FolderMount, SentFolder
+from swarm_api.naming import STACK_LABEL
+from swarm_api.spec._sent_files import IGNORED, TRACKED, SentFiles, is_within
+from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.project_folders import folder_of_mount, is_volume_for, path_digest
+from swarm_api.text._file_names import shown_path
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.data.project_folders import has_volume
+from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
+from swarm_manager.core.project_files.draft import Draft, FilesError, mount_at
+from swarm_manager.core.project_files.stored_files import copies_at
+from swarm_manager.core.project_files.uploads import unclaimed_upload
+
+
+def decide_large_folders(draft: Draft, survey: Survey) -> None:
+    """Take the offered mounts, unless the folder is to be a path on the nodes. Raises FilesError."""
+    offered = (folder for folder in draft.request.sent_folders if folder.node_path)
+    for folder in sorted(offered, key=lambda folder: folder.node_path):
+        if any(wanted.service in draft.containers for wanted in folder.partial_mounts):
+            _LargeFolder(draft, folder, survey).decide()
+    _refuse_missing_paths(draft, survey)
+
+
+def _node_path_warning(folder: SentFolder) -> str:
+    """Say why a folder is bound on the nodes."""
+    obstacles = (item for item in folder.listing.checkout.left_out if item.reason)
+    reasons = (f" ({shown_path(folder.node_path, os.fsdecode(item.path))} {item.reason})" for item in obstacles)
+    return f"A folder is not sent{next(reasons, '')}: {folder.node_path} must exist on the node of each task."
+
+
+def _is_on_a_node(draft: Draft, survey: Survey, path: str) -> bool:
+    is_recorded = has_data(draft.view, Mount(type=Mount.TYPE_BIND, source=path))
+    return is_recorded or any(path in sources.paths for sources in survey.values())
+
+
+def _refuse_missing_paths(draft: Draft, survey: Survey) -> None:
+    """No consent helps a service that would give up its data for a path that only the user's computer has."""
+    replaced = {(wanted.service, wanted.mount.target) for wanted in draft.request.folder_mounts}
+    for service, container in draft.containers.items() if survey else ():
+        for bind in (mount for mount in container.mounts if mount.type == Mount.TYPE_BIND):
+            folder = folder_of_mount(draft.old_mount(service, bind.target))
+            if bind.bind_create_source or bind.bind_create_on_only_node or (service, bind.target) in replaced:
+                continue
+            is_same = is_volume_for(folder, bind.source) or folder.endswith(path_digest("."))
+            if is_same and has_volume(draft.view, folder) and not _is_on_a_node(draft, survey, bind.source):
+                remedy = "move its large files into the image" if draft.request.sent_folders else "upgrade swarm-cli"
+                raise FilesError(
+                    f"{bind.source} cannot be sent and no node has it, so service {service} would lose sight of its "
+                    f"data at {bind.target}; {remedy}."
+                )
+
+
+class _LargeFolder:
+    def __init__(self, draft: Draft, folder: SentFolder, survey: Survey) -> None:
+        self._draft, self._folder = draft, folder
+        self._offers = [wanted for wanted in folder.partial_mounts if wanted.service in draft.containers]
+        self._places = [place for place in draft.places_of(folder) if not place.is_nested]
+        self._listed = SentFiles.of(folder.listing)
+        self._deployed = draft.deployed_files(folder.name)
+        self._has_volume = has_volume(draft.view, folder.name)
+        self._is_on_a_node = _is_on_a_node(draft, survey, folder.node_path)
+        self._is_writable = any(wanted.mount.project_folder for wanted in self._offers)
+        self._data = [item for item in folder.listing.checkout.left_out if item.is_data]
+
+    def decide(self) -> None:
+        draft = self._draft
+        if self._stays_on_nodes():
+            draft.findings.warnings.append(_node_path_warning(self._folder))
+            return
+        is_whole = self._is_writable and self._is_one_piece()
+        is_first = self._is_writable and not self._has_volume and self._deployed is None
+        if self._has_outgrown_deploys():
+            then = "it is uploaded once, and later changes do not arrive" if is_whole else "the deployed files stay"
+            draft.findings.objections.append(f"{self._folder.node_path} cannot be sent whole any more, so {then}.")
+            is_first = is_whole
+        for wanted in self._offers:
+            self._take(wanted, is_whole=is_whole)
+        if is_first and self._data:
+            draft.uploads.append((self._folder, is_whole))
+        elif unclaimed_upload(draft.view, self._folder.name) is not None:
+            if is_whole:
+                draft.forget_deployed(self._folder.name)
+        else:
+            self._warn_of_data(is_whole=is_whole)
+
+    def _stays_on_nodes(self) -> bool:
+        draft, request = self._draft, self._draft.request
+        for place in self._places:
+            had = draft.old_mount(place.service, place.target)
+            if had.source == self._folder.node_path and may_have_run(draft.view, place.service):
+                return True
+        if self._has_volume:
+            return False
+        if self._is_one_piece() and not self._is_writable:
+            return True
+        earlier = ((draft.latest.get(place.service), place.target) for place in self._places)
+        if self._deployed is not None or any(old and copies_at(old, target) for old, target in earlier):
+            return self._is_one_piece() and self._is_on_a_node
+        services = {wanted.service for wanted in self._offers}
+        is_global = any(is_on_every_node(spec) for spec in request.services if spec.annotations.name in services)
+        return self._is_on_a_node or is_global
+
+    def _is_one_piece(self) -> bool:
+        """Say whether nothing shows that the files which fit are of any use without the others."""
+        listed = self._listed
+        is_project = posixpath.basename(listed.facts.path) in (b".", b"..")
+        if not self._data or is_project or any(listed.entries[path].git == TRACKED for path in listed.files):
+            return False
+        return self._deployed is None or "" in listed.left_out
+
+    def _has_outgrown_deploys(self) -> bool:
+        """Say whether files that only deploys have changed would stay behind, other than ignored ones next to code."""
+        if self._deployed is None or self._has_volume:
+            return False
+        pieces = {os.fsdecode(item.path) for item in self._data}
+        states = {self._deployed.entries[path].git for path in self._deployed.files if is_within(path, pieces)}
+        return self._is_one_piece() or bool(states - {TRACKED, IGNORED})
+
+    def _take(self, wanted: FolderMount, *, is_whole: bool) -> None:
+        draft, name = self._draft, self._folder.name
+        container = draft.containers[wanted.service]
+        bind = mount_at(container, wanted.mount.target)
+        if not wanted.mount.project_folder:
+            if bind is not None:
+                container.mounts.remove(bind)
+            container.configs.extend(wanted.files)
+        elif wanted.mount.project_folder != name or (wanted.files and not is_whole):
+            draft.request.folder_mounts.append(wanted)
+        else:  # as from a checkout that lacks the folder, so that both give the same spec
+            empty = Mount(type=Mount.TYPE_VOLUME, source=name, target=wanted.mount.target)
+            empty.read_only = wanted.mount.read_only
+            empty.volume_labels[STACK_LABEL] = draft.request.name
+            if wanted.outer_folder:
+                empty.volume_no_copy = True
+                draft.request.nested_mounts.add(service=wanted.service, mount=empty)
+            elif bind is not None:
+                bind.CopyFrom(empty)
+
+    def _warn_of_data(self, *, is_whole: bool) -> None:
+        root, target = self._folder.node_path, self._offers[0].mount.target
+        for item in self._data[:1] if is_whole else self._data:
+            path = os.fsdecode(item.path)
+            self._draft.findings.warnings.append(
+                f"{shown_path(root, path)} {item.reason}, so {shown_path(target, '' if is_whole else path)} stays as "
+                "the cluster has it."
+            )

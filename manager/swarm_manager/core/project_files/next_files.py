@@ -1,0 +1,213 @@
+"""Makes the next release of a folder from the deployed one and a checkout."""
+
+import posixpath
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+
+from swarm_api.spec._ignore_rules import parents_of
+from swarm_api.spec._sent_files import (
+    ALL_NAMED,
+    GIT_FOLDER,
+    IGNORED,
+    JOURNAL_ENDINGS,
+    TRACKED,
+    UNTRACKED,
+    Entry,
+    SentFiles,
+    database_of,
+    is_database,
+    is_of_git,
+    is_within,
+    next_mode,
+)
+from swarm_api.spec.project_folders import is_cache
+from swarm_api.types_pb2 import GitState
+
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import SECOND_NS
+
+_MAX_AHEAD_S = 1000  # of a deployed time, if each build gives its files the same one
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """What is known of the folder, and what the user has asked for."""
+
+    is_writable: bool = True
+    is_written: bool = False  #: a node has its volume, and decides about conflicts
+    was_down: bool = False
+    overwrite: Collection[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class NextFiles:
+    """A release, and the paths of the files in which it differs from the one before."""
+
+    files: SentFiles
+    is_new: bool = True  #: otherwise the deployed release will do, and nothing restarts
+    changed: list[str] = field(default_factory=list)
+    removed: list[str] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)  #: the checkout lacks them
+    not_applied: list[str] = field(default_factory=list)
+
+
+def next_files(deployed: SentFiles | None, sent: SentFiles, terms: Terms) -> NextFiles:
+    """Decide for all paths. Neither argument is changed."""
+    if deployed is None or deployed.entries[""].is_folder != sent.entries[""].is_folder:
+        return NextFiles(sent)
+    return _Successor(deployed, _with_known_facts(deployed, sent), terms).decide()
+
+
+def _with_known_facts(deployed: SentFiles, sent: SentFiles) -> SentFiles:
+    """Return a copy, in which files keep what this checkout or its client cannot say of them."""
+    entries = {path: copy_of(entry) for path, entry in sent.entries.items()}
+    for path in entries.keys() & deployed.entries.keys():
+        if not sent.facts.has_git:
+            entries[path].git = deployed.entries[path].git
+        if not (sent.facts.path or entries[path].is_folder):
+            entries[path].link_target = deployed.entries[path].link_target
+    return SentFiles(entries, sent.checkout)
+
+
+def _content(entry: Entry | None) -> tuple[bool, bytes, bytes] | None:
+    if entry is None:
+        return None
+    return entry.is_folder, entry.link_target, b"" if entry.link_target else entry.data
+
+
+class _Successor:
+    def __init__(self, deployed: SentFiles, sent: SentFiles, terms: Terms) -> None:
+        self._deployed, self._sent, self._terms = deployed, sent, terms
+        self._old = deployed.entries
+        self._entries = dict(sent.entries)
+
+    def decide(self) -> NextFiles:
+        old, entries = self._old, self._entries
+        kept = [path for path in old if path not in entries and self._is_kept(path)]
+        for path in kept:
+            self._take_old(path)
+        held = self._held_by_databases()
+        for path in held:
+            entries.pop(path, None)
+        for path in filter(old.__contains__, held):
+            self._take_old(path)
+        for path in sorted(entries):
+            self._settle(path)
+        differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
+        return NextFiles(
+            SentFiles(entries, self._sent.checkout),
+            is_new=bool(differing),
+            changed=self._files_among(path for path in differing if path in entries),
+            removed=self._files_among(path for path in differing if path not in entries),
+            kept=self._files_among(filter(entries.__contains__, kept)),
+            not_applied=self._files_among(held),
+        )
+
+    # Files that the checkout lacks
+
+    def _is_kept(self, path: str) -> bool:
+        sent, terms = self._sent, self._terms
+        path = database_of(path, lambda other: is_database(self._old.get(other))) or path
+        if path in sent.entries or self._is_of_repository(path):
+            return False
+        state = self._state(path)
+        if sent.facts.is_edit or (state != TRACKED and is_within(path, sent.left_out)):
+            return True
+        if is_within(path, terms.overwrite) or (sent.facts.is_sole and not terms.is_writable):
+            return False
+        has_gone_whole = not sent.files and (terms.is_written or terms.was_down)
+        return sent.says_nothing_of(path, state) or (state == UNTRACKED and has_gone_whole)
+
+    def _take_old(self, path: str) -> None:
+        """Keep a deployed entry with the folders around it, unless the checkout has a file in their place."""
+        parents = list(parents_of(path))
+        if any(parent in self._entries and not self._entries[parent].is_folder for parent in parents):
+            return
+        for missing in (other for other in (path, *parents) if other not in self._entries and other in self._old):
+            entry = self._entries[missing] = copy_of(self._old[missing])
+            entry.git = self._state(missing)
+            entry.is_kept = True
+
+    def _state(self, path: str) -> GitState.ValueType:
+        if path in self._sent.entries:
+            return self._sent.entries[path].git
+        old = self._old[path]
+        is_ignored = self._sent.state_of_missing(path, old.git, is_folder=old.is_folder) == IGNORED
+        return IGNORED if is_ignored else old.git
+
+    def _is_of_repository(self, path: str) -> bool:
+        """Say whether the path is in the checkout's own `.git`. One in an ignored folder is a part of its data."""
+        return path.partition("/")[0] == GIT_FOLDER and self._state("") != IGNORED
+
+    # An ignored database counts as written before any node has said so
+
+    def _held_by_databases(self) -> list[str]:
+        terms, old, entries = self._terms, self._old, self._entries
+        if terms.is_written or not terms.is_writable or ALL_NAMED in terms.overwrite:
+            return []
+        databases = [path for path in old if is_database(old[path]) and self._state(path) == IGNORED]
+        if not databases:
+            return []
+        changes = {
+            path for path in old.keys() | entries.keys() if _content(old.get(path)) != _content(entries.get(path))
+        }
+        changes -= {path for path in changes if is_within(path, terms.overwrite)}
+        held: set[str] = set()
+        written_folders: set[str] = set()
+        conflicting_folders: set[str] = set()
+        for database in (path for path in databases if not is_within(path, terms.overwrite)):
+            conflicts = changes.intersection(database + ending for ending in ("", *JOURNAL_ENDINGS))
+            held |= conflicts
+            if (folder := self._sent.ignored_folder(database)) is not None:
+                (conflicting_folders if conflicts else written_folders).add(folder)
+        for path in (path for path in changes if self._state(path) == IGNORED):
+            if is_within(path, conflicting_folders) or (path not in entries and is_within(path, written_folders)):
+                held.add(path)
+        needed_folders = {parent for path in entries.keys() - held for parent in parents_of(path)}
+        return sorted(held - needed_folders)
+
+    # Owners, modes and times
+
+    def _settle(self, path: str) -> None:
+        entry, old = self._entries[path], self._old.get(path)
+        if not self._takes_sent_owners():
+            model = old or self._entries.get(posixpath.dirname(path), entry)
+            entry.uid, entry.gid = model.uid, model.gid
+        if old is None or old.is_folder != entry.is_folder:
+            return
+        is_deliberate = (
+            self._sent.facts.is_sole or not self._terms.is_writable or is_within(path, self._terms.overwrite)
+        )
+        entry.mode = next_mode(old.mode, entry, is_deliberate=is_deliberate)
+        if _content(old) == _content(entry):
+            entry.modified_ns = old.modified_ns or entry.modified_ns
+        elif entry.modified_ns and 0 <= old.modified_ns // SECOND_NS - entry.modified_ns // SECOND_NS <= _MAX_AHEAD_S:
+            entry.modified_ns = old.modified_ns + SECOND_NS  # caches tell versions apart by their seconds
+
+    def _takes_sent_owners(self) -> bool:
+        terms = self._terms
+        if terms.is_written:
+            return False
+        return "" in terms.overwrite or (self._sent.facts.is_sole and (terms.was_down or not terms.is_writable))
+
+    # What counts as a change
+
+    def _differs(self, path: str) -> bool:
+        old, new = self._old.get(path), self._entries.get(path)
+        is_of_0_5 = not self._deployed.facts.path  # its client has sent links as files, and has left out caches
+        if self._is_of_repository(path):
+            return False
+        if old is None or new is None:
+            return not (is_of_0_5 and new is not None and new.git != TRACKED and any(map(is_cache, path.split("/"))))
+        if (old.uid, old.gid, old.mode) != (new.uid, new.gid, new.mode):
+            return True
+        if is_of_0_5 and new.link_target:
+            return old.data != new.data
+        return _content(old) != _content(new) or {old.git, new.git} == {TRACKED, IGNORED}
+
+    def _files_among(self, paths: Iterable[str]) -> list[str]:
+        return [
+            path
+            for path in paths
+            if not (self._sent.entries.get(path) or self._old[path]).is_folder and not is_of_git(path)
+        ]

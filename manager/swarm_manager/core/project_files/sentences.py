@@ -1,0 +1,32 @@
+"""What a deploy and its plan say of the files that change or stay."""
+
+from collections.abc import Iterable
+
+from swarm_api.spec._sent_files import is_within
+from swarm_api.text._file_names import listed, shown_path
+
+from swarm_manager.core.data.unapplied_files import not_applied
+from swarm_manager.core.mounts.findings import Findings
+from swarm_manager.core.project_files.next_files import NextFiles
+
+
+def names(target: str, paths: Iterable[str]) -> str:
+    """Name files of the mount at `target`."""
+    return listed(shown_path(target, path) for path in paths)
+
+
+def kept(target: str, paths: Iterable[str]) -> str:
+    """Return the sentence for files of which the checkout says nothing."""
+    return f"The cluster keeps {names(target, paths)}, which this checkout lacks; --overwrite-files=PATH removes one."
+
+
+def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_written: bool) -> None:
+    """Name the files that a release changes. What it removes from a written folder is for the node to say."""
+    if release.changed:
+        findings.reminders.append(f"Files that are new or changed: {names(target, release.changed)}.")
+    if release.removed and not is_written:
+        findings.reminders.append(f"Files that are removed: {names(target, release.removed)}.")
+    if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
+        findings.notes.append(kept(target, lacking))
+    if release.not_applied:
+        findings.warnings.append(not_applied(shown_path(target, path) for path in release.not_applied))

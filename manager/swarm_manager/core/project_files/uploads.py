@@ -1,0 +1,62 @@
+"""Where the data of a large folder are uploaded to, and how its services come to have that volume."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from swarm_api.control_pb2 import FolderUpload
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service, Volume
+
+from swarm_manager.core.data.claims import Claim, add_claim
+from swarm_manager.core.data.copies import copies_of, folder_copies_by_age, place_of, records_of
+from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
+from swarm_manager.core.project_files.draft import Draft, FilesError
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def _volume_name(folder: str) -> str:
+    return f"{folder}.00000000"
+
+
+def unclaimed_upload(view: View, folder: str) -> Volume | None:
+    """Return the volume that was uploaded for the folder, until a deploy has given it to the services."""
+    volume = view.named(VOLUME, _volume_name(folder))
+    return volume if copies_of(view, volume) and not folder_copies_by_age(view, folder) else None
+
+
+def due_uploads(draft: Draft, after: View, survey: Survey) -> Iterator[FolderUpload]:
+    """Yield what has to be uploaded, each to a node where its services can run. Raises FilesError."""
+    for folder, is_whole in draft.uploads:
+        names = sorted({wanted.service for wanted in folder.partial_mounts})
+        tasks = [first_task(service) for name in names if (service := after.named(SERVICE, name))]
+        needed: Counter[str] = Counter()
+        for mount in (mount for task in tasks for mount in task.spec.container.mounts):
+            needed.update(copy.node_id for record in records_of(after, mount) for copy in copies_of(after, record))
+            needed.update(node_id for node_id in survey if mount.source in survey[node_id].paths)
+        ranked = NodeChooser(after, survey).ranked(tasks, Pulls(needed, Counter()))
+        if not ranked:
+            raise FilesError(f"There is no node to upload {folder.node_path} to; add one, and deploy again.")
+        node = after.name_of_node(ranked[0])
+        draft.findings.reminders.append(f"The data in {folder.node_path} are uploaded to {node} first.")
+        yield FolderUpload(folder=folder.name, volume=_volume_name(folder.name), node=node, is_whole=is_whole)
+
+
+def claimed_uploads(draft: Draft, services: Iterable[Service]) -> dict[str, Volume]:
+    """Return the uploaded volumes by name, as members of the stack with a first user. Other tasks join that one."""
+    claimed: dict[str, Volume] = {}
+    users = {mount.project_folder: name_of(one) for one in services for mount in one.spec.task.container.mounts}
+    for folder, service in users.items():
+        if (uploaded := unclaimed_upload(draft.view, folder)) is None:
+            continue
+        volume = claimed[_volume_name(folder)] = copy_of(uploaded)
+        volume.spec.annotations.labels[STACK_LABEL] = draft.request.name
+        copy = copies_of(draft.view, volume)[0]
+        add_claim(copy, Claim(service, 1))
+        draft.findings.notes.append(
+            f"Service {service} begins with the data that were uploaded to {place_of(draft.view, copy)} at "
+            f"{copy.created_at.ToDatetime():%Y-%m-%d %H:%M} UTC, in the volume {name_of(volume)}."
+        )
+    return claimed

@@ -1,0 +1,201 @@
+"""Gives the `folder_mounts` of a deploy their next release, and adds those of folders that the checkout lacks."""
+
+from collections import defaultdict
+from dataclasses import replace
+
+from swarm_api.control_pb2 import FolderMount, SentFolder
+from swarm_api.kinds import SERVICE, STACK
+from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles, is_within
+from swarm_api.spec.archives import archives_of, references_to
+from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.text._file_names import shown_path
+
+from swarm_manager.core.data.project_folders import has_volume, volume_mounts
+from swarm_manager.core.data.unapplied_files import files_not_applied
+from swarm_manager.core.mounts.hidden_data import has_data
+from swarm_manager.core.project_files import sentences
+from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
+from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
+from swarm_manager.core.project_files.stored_files import empty_checkout, read_files, with_listing
+from swarm_manager.core.state.objects import copy_of
+
+
+def release_writable_folders(draft: Draft) -> set[str]:
+    """Complete the draft, and return the names of the folders that are writable. Raises FilesError."""
+    request = draft.request
+    asked: dict[str, list[FolderMount]] = defaultdict(list)
+    for wanted in request.folder_mounts:
+        if wanted.service in draft.containers and not _would_cover_data(draft, wanted):
+            asked[folder_of_mount(wanted.mount)].append(wanted)
+    described = _undescribed(draft) | {folder.name: folder for folder in request.sent_folders}
+    decided = {name: _Folder(draft, folder, asked[name]).decide() for name, folder in described.items()}
+    mounts = [copy_of(mount) for of_folder in decided.values() for mount in of_folder]
+    del request.folder_mounts[:]
+    request.folder_mounts.extend(mounts)
+    taken = {(wanted.service, wanted.mount.target) for wanted in mounts}
+    for nested in [nested for nested in request.nested_mounts if (nested.service, nested.mount.target) in taken]:
+        request.nested_mounts.remove(nested)
+    return {wanted.mount.project_folder for wanted in mounts}
+
+
+def _undescribed(draft: Draft) -> dict[str, SentFolder]:
+    """Return the folders as far as the mounts tell of them, for a client before 0.6."""
+    request = draft.request
+    mounts = [(one.service, one.mount, bool(one.outer_folder)) for one in request.folder_mounts]
+    mounts += [(one.service, one.mount, True) for one in request.nested_mounts]
+    for service, container in draft.containers.items():
+        archives = archives_of(container)
+        mounts += [(service, mount, False) for mount in container.mounts if mount.target not in archives]
+    folders: dict[str, SentFolder] = {}
+    for service, mount, is_nested in mounts:
+        name = folder_of_mount(mount)
+        place = Place(service=service, target=mount.target, is_nested=is_nested)
+        if name and place not in folders.setdefault(name, SentFolder(name=name)).places:
+            folders[name].places.append(place)
+    return folders
+
+
+def _would_cover_data(draft: Draft, wanted: FolderMount) -> bool:
+    """Say whether an inner folder, which earlier checkouts lacked, would hide a part of a written one."""
+    if not wanted.outer_folder or draft.request.allow_mount_changes or wanted.service not in draft.latest:
+        return False
+    if draft.old_mount(wanted.service, wanted.mount.target).target or not has_volume(draft.view, wanted.outer_folder):
+        return False
+    draft.findings.warnings.append(
+        f"At {wanted.mount.target}, service {wanted.service} keeps its own files, and does not see what others write "
+        "in that folder of the project."
+    )
+    return True
+
+
+class _Folder:
+    """One folder, with the mounts that the client has asked for."""
+
+    def __init__(self, draft: Draft, described: SentFolder, asked: list[FolderMount]) -> None:
+        self._draft, self._described, self._asked = draft, described, asked
+        self._name = described.name
+        self._is_written = has_volume(draft.view, self._name)
+        self._is_sole = draft.is_sole_checkout(self._name)
+
+    def decide(self) -> list[FolderMount]:
+        if not any(wanted.files for wanted in self._asked):
+            return self._decide_empty()
+        files = read_files(self._asked[0].files, "", self._draft.sent_configs)
+        if files is None:
+            return self._asked
+        mounts = self._asked + self._inner_mounts(self._asked)
+        terms = self._terms(mounts)
+        self._give(mounts, self._next_files(files, terms), terms)
+        self._tell_of_owner(files, mounts[0].mount.target, terms)
+        return mounts
+
+    def _decide_empty(self) -> list[FolderMount]:
+        draft = self._draft
+        mounts = self._mounts_of_empty_volume()
+        deployed = draft.deployed_files(self._name) if mounts else None
+        if deployed is None:
+            is_file = self._is_written and any(wanted.mount.volume_subpath for wanted in mounts)
+            return mounts if is_file else self._with_first_owner() + self._inner_mounts([], of_plain_volume=False)
+        mounts += self._inner_mounts(mounts)
+        terms = self._terms(mounts)
+        release = self._next_files(empty_checkout(deployed, self._described.listing), terms)
+        if not (self._is_written or self._is_only_absent(release, terms)):
+            return self._asked  # `hidden_data` asks for consent
+        self._give(mounts, release, terms)
+        return mounts
+
+    def _is_only_absent(self, release: NextFiles, terms: Terms) -> bool:
+        """Say whether a path that is missing or empty has deployed files to go on with."""
+        top = release.files.entries[""]
+        if top.is_folder:
+            return bool(release.kept)
+        return "" not in terms.overwrite and (terms.was_down or release.files.state_of_missing("", top.git) == IGNORED)
+
+    def _mounts_of_empty_volume(self) -> list[FolderMount]:
+        draft, mounts = self._draft, []
+        for place in draft.places_of(self._described):
+            mount = mount_at(draft.containers[place.service], place.target)
+            if mount is not None and mount.source == self._name:
+                mounts.append(draft.folder_mount(self._name, place, read_only=mount.read_only))
+        return mounts
+
+    def _inner_mounts(self, others: list[FolderMount], *, of_plain_volume: bool = True) -> list[FolderMount]:
+        """Return the mounts for services that see this folder inside another one, whatever the checkout has."""
+        draft, mounts = self._draft, []
+        taken = {(wanted.service, wanted.mount.target) for wanted in others}
+        nested = {(one.service, one.mount.target): one.mount for one in draft.request.nested_mounts}
+        has_own_volume = has_data(draft.view, volume_mounts(self._name)[0])
+        for place in draft.places_of(self._described):
+            key = place.service, place.target
+            mount = nested.get(key) or draft.old_mount(*key)
+            if not place.is_nested or key in taken or folder_of_mount(mount) != self._name:
+                continue
+            if of_plain_volume or has_own_volume or (self._is_written and key not in nested):
+                mounts.append(draft.folder_mount(self._name, place, read_only=mount.read_only))
+        return mounts
+
+    def _with_first_owner(self) -> list[FolderMount]:
+        """Return the mounts that give an empty folder its owner, unless another checkout has done so."""
+        if self._is_sole:
+            return self._asked
+        old_mount = self._draft.old_mount
+        return [one for one in self._asked if old_mount(one.service, one.mount.target).source != self._name]
+
+    def _terms(self, mounts: list[FolderMount]) -> Terms:
+        overwrite = self._draft.take_overwrites(wanted.mount.target for wanted in mounts)
+        return Terms(is_written=self._is_written, was_down=self._name not in self._draft.mounted, overwrite=overwrite)
+
+    def _next_files(self, files: SentFiles, terms: Terms) -> NextFiles:
+        sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
+        release = next_files(self._draft.deployed_files(self._name), sent, terms)
+        if self._is_written and release.kept and not fits(release.files.archive()):
+            return replace(release, files=sent)  # the volume has the others, and keeps them
+        return release
+
+    def _give(self, mounts: list[FolderMount], release: NextFiles, terms: Terms) -> None:
+        draft, first = self._draft, mounts[0].mount
+        files = draft.deployed_files(self._name)
+        if (
+            files is None
+            or release.is_new
+            or (self._is_written and terms.overwrite)
+            or self._withdraws(mounts, release, files)
+        ):
+            files = release.files
+            parts = draft.store(files, first.target)
+        else:
+            parts = list(draft.deployed[self._name].parts)
+        for wanted in mounts:
+            del wanted.files[:]
+            wanted.files.extend(references_to(parts, wanted.mount.target))
+            if files.ignored_databases:
+                wanted.mount.has_ignored_database = True
+            if files.tracked_folders:
+                wanted.mount.has_tracked_files = True
+        sentences.tell_changes(draft.findings, release, first.target, is_written=self._is_written)
+        if self._is_written:
+            overwrite = [path if path == ALL_NAMED else path or first.volume_subpath for path in terms.overwrite]
+            draft.written.append(WrittenRelease(self._name, release.files, list(map(copy_of, mounts)), overwrite))
+
+    def _withdraws(self, mounts: list[FolderMount], release: NextFiles, deployed: SentFiles) -> bool:
+        """Say whether the user has deleted a file that tasks name as not applied. Only a release ends that."""
+        view = self._draft.view
+        stack = view.named(STACK, self._draft.request.name)
+        if stack is None or stack.folder != self._draft.request.folder:
+            return False
+        gone = [path for path in release.kept if not deployed.entries[path].is_kept]
+        for wanted in mounts if gone else ():
+            service = view.named(SERVICE, wanted.service)
+            named = {path.rstrip("/") for path in files_not_applied(view, service)} if service else set()
+            if any(is_within(shown_path(wanted.mount.target, path), named) for path in gone):
+                return True
+        return False
+
+    def _tell_of_owner(self, sent: SentFiles, target: str, terms: Terms) -> None:
+        """In the only checkout, another owner is the user's doing."""
+        deployed = self._draft.deployed_files(self._name)
+        if deployed is None or not self._is_sole or terms.was_down or ("" in terms.overwrite and not terms.is_written):
+            return
+        if sent.entries[""].uid != deployed.entries[""].uid:
+            how = "run chown in a container" if terms.is_written else "take the project down, and deploy it again"
+            self._draft.findings.warnings.append(f"The files at {target} keep their owners; to change those, {how}.")

@@ -1,0 +1,157 @@
+"""Three checkouts deploy in turn while containers write, with rollbacks and `down`. A model of the rule judges."""
+
+import posixpath
+import random
+from contextlib import closing, suppress
+
+import pytest
+from swarm_api.client.errors import ClientError
+
+from tests.unit.project_folders.world import DATABASE, World, files_in
+
+pytestmark = pytest.mark.long
+
+CODE = ("main", "page", "lib/util")
+IGNORED = ("local", "db", "data/rows", "data/index", "data/conf/rules")
+UPLOADS = ("upload", "lib/upload", "data/upload")
+PARTS = sorted({part for path in (*CODE, *IGNORED, *UPLOADS) for part in path.split("/")})
+#: Names that look like code, settings, data and caches.
+NAMES = (
+    "a.py",
+    "b.html",
+    "c.conf",
+    "d.yaml",
+    "e.txt",
+    "f.pdf",
+    "g.db",
+    "h.pid",
+    "i.pyc",
+    "j.log",
+    ".cache",
+    ".vite",
+    "k",
+)
+
+
+class Model:
+    """The table of docs/reference/project-files.md, as far as it says what a file must be."""
+
+    def __init__(self, *, has_git):
+        self.has_git = has_git
+        self.written = {}  # None: a container has deleted it
+
+    def check_written(self, files):
+        if self.has_git and "db" in files:
+            self.written.setdefault("db", files["db"])
+        assert {path: files.get(path) for path in self.written} == self.written
+
+    def check_deploy(self, checkout, before, after, named):
+        is_data_written = any(path.startswith("data/") for path in self.written)
+        has_data = any(path.startswith("data/") for path in checkout)
+        for path in {*checkout, *before} - self.written.keys():
+            if path in checkout:
+                assert after.get(path) == checkout[path] or (path in named and self._may_be_held(path, named)), path
+            elif path.startswith("data/") and is_data_written and (self.has_git or not has_data):
+                assert after.get(path) == before[path] or not self._has_written_files(), path
+            elif self.has_git and (path in CODE or (path.startswith("data/") and has_data)):
+                assert path not in after, path
+            elif self.has_git:
+                assert after.get(path) == before[path], path
+
+    def _has_written_files(self):
+        return self.has_git or any(text for path, text in self.written.items() if path.startswith("data/"))
+
+    def _may_be_held(self, path, named):
+        folders = {posixpath.dirname(conflict) for conflict in named & self.written.keys()}
+        if self.has_git:
+            return path.startswith("data/") and any(folder.startswith("data") for folder in folders)
+        return any(path.startswith(folder) for folder in folders)
+
+
+class Story:
+    """What happens depends on the seed alone. Only the disks have the files under their `names`."""
+
+    def __init__(self, world, seed, names):
+        self.world, self.chance = world, random.Random(seed)
+        self.names, self.roles = names, {name: role for role, name in names.items()}
+        self.model = Model(has_git=seed % 3 > 0)
+        ignored = [f"/site/{names[part]}" for part in ("local", "db", "data")] if self.model.has_git else None
+        self.checkouts = [world.checkout(name, {}, ignored, "./site:/app") for name in ("ann", "bob", "ci")]
+        self.code = {path: self.text(path) for path in CODE}
+        self.edit(self.checkouts[0], {path: self.text(path) for path in IGNORED if self.chance.random() < 0.7})
+        self.outcomes = []
+
+    def text(self, path):
+        return f"{DATABASE if path == 'db' else ''}{self.chance.random()}"
+
+    def some_change(self, paths):
+        path = self.chance.choice(paths)
+        return {path: self.text(path) if path == "main" or self.chance.random() < 0.7 else None}
+
+    def edit(self, checkout, files):
+        checkout.edit({f"site/{path}": text for path, text in renamed(files, self.names).items()})
+
+    def files(self):
+        return renamed(self.world.files(), self.roles)
+
+    def run(self, steps):
+        self.deploy(self.checkouts[0], {})
+        actions = [self.commit, self.run_locally, self.write, self.copy_back, self.roll_back, self.down_and_up]
+        for action in self.chance.choices(actions, [3, 4, 3, 1, 1, 1], k=steps):
+            action()
+            self.model.check_written(self.files())
+            self.outcomes.append((action.__name__, self.files()))
+        return self.outcomes
+
+    def deploy(self, checkout, before):
+        self.edit(checkout, self.code)
+        self.world.up(checkout)
+        named = renamed({path.removeprefix("/app/"): "" for path in self.world.not_applied()}, self.roles).keys()
+        self.model.check_deploy(renamed(files_in(checkout.folder / "site"), self.roles), before, self.files(), named)
+        self.model.check_written(self.files())
+        self.outcomes.append(sorted(named))
+
+    def commit(self):
+        self.code |= self.some_change(CODE)
+        self.deploy(self.chance.choice(self.checkouts), self.files())
+
+    def run_locally(self):
+        checkout = self.chance.choice(self.checkouts[:2])
+        self.edit(checkout, self.some_change(IGNORED) | self.some_change(IGNORED))
+        self.deploy(checkout, self.files())
+
+    def write(self):
+        present = self.files()
+        change = self.some_change((*CODE[1:], *IGNORED, *UPLOADS))
+        # A file that comes and goes between two deploys leaves no trace.
+        change = {path: text for path, text in change.items() if text or path in present.keys() - self.model.written}
+        self.world.write(renamed(change, self.names))
+        self.model.written |= change
+
+    def copy_back(self):
+        files = self.files()
+        self.edit(self.checkouts[0], {path: files.get(path) for path in (*IGNORED, "data/upload")})
+        self.deploy(self.checkouts[0], files)
+
+    def roll_back(self):
+        with suppress(ClientError):  # there may be no earlier revision
+            self.world.rollback()
+
+    def down_and_up(self):
+        before = self.files()
+        self.world.down()
+        self.deploy(self.chance.choice(self.checkouts), before)
+
+
+def renamed(files, names):
+    return {"/".join(names[part] for part in path.split("/")): text for path, text in files.items()}
+
+
+@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 150))])
+def test_nothing_written_is_lost_and_no_name_changes_an_outcome(seed, tmp_path_factory):
+    outcomes = []
+    for naming in ("one", "other"):
+        names = dict(zip(PARTS, random.Random(f"{naming}{seed}").sample(NAMES, len(PARTS)), strict=True))
+        with closing(World(tmp_path_factory.mktemp(naming))) as world:
+            outcomes.append(Story(world, seed, names).run(steps=16))
+    assert outcomes[0] == outcomes[1]

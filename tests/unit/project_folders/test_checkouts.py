@@ -1,0 +1,255 @@
+"""The rule of docs/reference/project-files.md, from a checkout to the files that a container has."""
+
+import os
+from contextlib import closing
+
+import pytest
+from swarm_api.client.errors import ClientError
+from swarm_api.compose.convert import convert
+from swarm_api.node_volumes_pb2 import MountSources
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
+from swarm_manager.core.overview.project_files import file_problems
+
+from tests.unit.project_folders.world import BROKEN, DATABASE, World, change, files_in, is_unchanged
+
+pytestmark = pytest.mark.long
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it gives files to other users")
+written_or_not = pytest.mark.parametrize("written", [{}, {"log": "line"}], ids=["unwritten", "written"])
+
+
+@pytest.fixture
+def world(tmp_path_factory):
+    with closing(World(tmp_path_factory.mktemp("world"))) as made:
+        yield made
+
+
+def problems(world):
+    return {one.kind: one.reason for one in file_problems(world.cluster.snapshot, world.cluster.service("shop_web"))}
+
+
+def set_aside(world):
+    return {path.partition("/")[2]: text for path, text in files_in(world.folder().with_name("removed")).items()}
+
+
+def make_large(path):
+    path.parent.mkdir(exist_ok=True)
+    path.touch()
+    os.truncate(path, MAX_ARCHIVE_BYTES + 1)
+
+
+@written_or_not
+def test_a_clone_restarts_nothing_and_leaves_what_git_ignores(world, written):
+    ignored, data = ["acl", "pages/"], {"acl": "closed", "pages/one": "private"}
+    laptop = world.checkout("laptop", {"code": "v1", **data}, ignored)
+    world.up(laptop)
+    world.write(written)
+    clone = world.checkout("clone", {"code": "v1"}, ignored)
+    assert is_unchanged(world.up(clone))
+    assert not world.up(clone.edit({"code": "v2"})).warnings
+    assert world.files() == {"code": "v2", **data, **written}
+    assert is_unchanged(world.up(laptop.edit({"code": "v2"})))
+
+
+@written_or_not
+@pytest.mark.parametrize("placeholder", [{}, {"data/.gitkeep": ""}, {"data/README": "about"}])
+def test_a_clone_without_a_mounted_folder_says_nothing_of_it(world, written, placeholder):
+    ignored = ["data/*", "!.gitkeep", "!README"]
+    world.up(world.checkout("laptop", {"data/rows": "50", **placeholder}, ignored, "./data:/app"))
+    world.write(written)
+    assert is_unchanged(world.up(world.checkout("clone", placeholder, ignored, "./data:/app")))
+    assert world.files()["rows"] == "50"
+
+
+@written_or_not
+def test_a_clone_leaves_a_folder_inside_another_where_it_is(world, written):
+    checkouts = [world.checkout("laptop", {"code": "v1", "data/rows": "50"}, ["data"])]
+    checkouts.append(world.checkout("clone", {"code": "v1"}, ["data"]))
+    for checkout in checkouts:
+        checkout.compose({"web": {"volumes": [".:/app"]}, "db": {"volumes": ["./data:/data"]}})
+    world.up(checkouts[0])
+    world.write(written, "/app/data")
+    assert is_unchanged(world.up(checkouts[1]))
+    world.down()
+    world.up(checkouts[1])
+    assert world.files("/data", "db") == {"rows": "50", **written}
+
+
+def test_a_clone_leaves_a_database_that_is_mounted_as_a_file(world):
+    world.up(world.checkout("laptop", {"db": DATABASE}, ["db"], "./db:/app"))
+    clone = world.checkout("clone", {}, ["db"], "./db:/app")
+    assert is_unchanged(world.up(clone))
+    world.down()
+    world.up(clone)
+    assert world.files() == {"db": DATABASE}
+
+
+@pytest.mark.parametrize("others", [1, 60])
+def test_read_only_copies_keep_the_ignored_files_of_another_checkout(world, others):
+    tracked = {f"conf/{number}": "a" for number in range(others)}
+    laptop = world.checkout("laptop", tracked | {"conf/acl": "closed", "conf/old": "b"}, ["acl", "old"], "./conf:/c:ro")
+    world.up(laptop)
+    assert not is_unchanged(world.up(laptop.edit({"conf/old": None})))
+    clone = world.checkout("clone", tracked, ["acl", "old"], "./conf:/c:ro")
+    assert is_unchanged(world.up(clone))
+    assert not is_unchanged(world.up(clone, overwrite_files=["/c/acl"]))
+
+
+@pytest.mark.parametrize("ignored", [None, []], ids=["without git", "with git"])
+def test_a_deleted_page_is_named_in_the_plan_and_can_be_got_back(world, ignored):
+    laptop = world.checkout("laptop", {"index": "a", "old.pdf": "b"}, ignored)
+    world.up(laptop)
+    world.write({"log": "line"})
+    plan = " ".join(world.up(laptop.edit({"index": "new", "old.pdf": None}), dry_run=True).notes)
+    assert "changed: /app/index." in plan
+    assert "removed: /app/old.pdf." in plan
+    world.up(laptop)
+    assert world.files() == {"index": "new", "log": "line"}
+    assert set_aside(world) == {"old.pdf": "b"}
+
+
+@pytest.mark.parametrize("flag", ["*", "/app/conf"])
+def test_a_conflict_is_named_until_the_flag_applies_it_once(world, flag):
+    laptop = world.checkout("laptop", {"conf": "first"}, [])
+    world.up(laptop)
+    world.write({"conf": "program"})
+    laptop.edit({"conf": "mine", "new": "a"})
+    for _ in range(2):
+        assert "/app/conf were not applied" in world.up(laptop).warnings[0]
+        assert "/app/conf" in problems(world)["files_not_applied"]
+    assert world.files() == {"conf": "program", "new": "a"}
+    assert not world.up(laptop, overwrite_files=[flag]).warnings
+    assert (world.files()["conf"], set_aside(world), problems(world)) == ("mine", {"conf": "program"}, {})
+    world.write({"conf": "program again"})
+    world.up(laptop.edit({"conf": "mine again"}))
+    assert world.files()["conf"] == "program again"
+
+
+@pytest.mark.parametrize("path", ["conf", "/elsewhere"])
+def test_a_path_to_overwrite_must_be_in_a_folder(world, path):
+    with pytest.raises(ClientError, match="cannot be overwritten"):
+        world.up(world.checkout("laptop", {"conf": "a"}), overwrite_files=[path])
+
+
+def test_an_ignored_database_is_the_clusters_from_the_start(world):
+    world.up(world.checkout("laptop", {"db": f"{DATABASE}50"}, ["db*"], scale=3))
+    assert len({task.node_id for task in world.cluster.tasks("shop_web")}) == 1
+    colleague = world.checkout("colleague", {"db": f"{DATABASE}1", "db-wal": "test"}, ["db*"], scale=3)
+    assert "/app/db, /app/db-wal" in world.up(colleague).warnings[0]
+    assert world.files() == {"db": f"{DATABASE}50"}
+    world.up(colleague.edit({"db": None, "db-wal": None}))
+    assert (world.files(), problems(world)) == ({"db": f"{DATABASE}50"}, {})
+
+
+@needs_root
+@written_or_not
+def test_owners_are_set_once(world, written):
+    for name, uid in (("laptop", 1000), ("clone", 1001)):
+        checkout = world.checkout(name, {"work/old": name, f"work/{name}/new": "a"}, [], "./work:/app")
+        for path in (checkout.folder / "work", *checkout.folder.glob("work/**/*")):
+            os.chown(path, uid, uid)
+        world.up(checkout)
+        world.write(written)
+    assert {(world.folder() / path).stat().st_uid for path in ("", "old", "clone", "clone/new")} == {1000}
+
+
+def test_times_and_links_arrive_and_a_time_is_no_change(world):
+    laptop = world.checkout("laptop", {"page": "a"}, [])
+    os.utime(laptop.folder / "page", (1580000000, 1580000000))
+    (laptop.folder / "latest").symlink_to("page")
+    world.up(laptop)
+    assert (world.folder() / "page").stat().st_mtime == 1580000000
+    assert str((world.folder() / "latest").readlink()) == "page"
+    assert is_unchanged(world.up(laptop.edit({"page": "a", ".git/refs/tags/v1": "0"})))
+
+
+@written_or_not
+def test_a_local_environment_blocks_and_restarts_nothing(world, written):
+    laptop = world.checkout("laptop", {"code": "v1"}, ["env"])
+    world.up(laptop)
+    world.write(written)
+    make_large(laptop.folder / "env/library")
+    response = world.up(laptop)
+    assert is_unchanged(response)
+    assert "/app/env stays as the cluster has it" in response.warnings[0]
+    world.up(laptop.edit({"code": "v2"}))
+    assert world.files() == {"code": "v2", **written}
+
+
+@pytest.mark.parametrize("ignored", [None, ["data"]], ids=["without git", "with git"])
+def test_a_large_folder_is_uploaded_first_unless_a_node_has_its_path(world, ignored):
+    placement = {"placement": {"constraints": ["node.hostname==n2"]}}
+    laptop = world.checkout("laptop", {"data/rows": "50"}, ignored, "./data:/app", deploy=placement)
+    make_large(laptop.folder / "data/log")
+    request = convert(world.project(laptop), "shop", can_upload=True).request
+    upload = world.client.stacks.deploy(request).upload
+    assert (upload.node, upload.is_whole) == ("n2", True)
+    assert not world.cluster.snapshot.services
+    world.cluster.allow_privileged()
+    world.cluster.nodes.mount_sources["n2"] = MountSources(paths=[str(laptop.folder / "data")])
+    world.up(laptop)
+    assert world.cluster.service("shop_web").spec.task.container.mounts[0].source == str(laptop.folder / "data")
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_failed_release_takes_its_files_with_it(world, replicas):
+    laptop = world.checkout("laptop", {"code": "v1", "old": "a"}, [], scale=replicas)
+    world.up(laptop)
+    world.write({"upload": "photo"})
+    world.up(laptop.edit({"code": BROKEN, "old": None, "new": "b"}))
+    assert world.cluster.service("shop_web").update_status.failed
+    assert len(world.cluster.running("shop_web")) == replicas
+    assert world.files() == {"code": "v1", "old": "a", "upload": "photo"}
+    world.up(laptop.edit({"code": "v3"}))
+    assert world.files() == {"code": "v3", "new": "b", "upload": "photo"}
+
+
+@pytest.mark.parametrize("ignored", [None, ["data"]], ids=["without git", "with git"])
+def test_only_down_with_volumes_deletes_files_that_were_moved(world, ignored):
+    laptop = world.checkout("laptop", {"data/paper": "thesis"}, ignored, "./data:/app")
+    world.up(laptop)
+    for _ in range(2):
+        world.down()
+        world.up(laptop.edit({"data": None}))
+        assert world.files() == {"paper": "thesis"}
+    world.down()
+    world.down(as_project=True, remove_volumes=True)
+    assert not world.cluster.snapshot.configs
+
+
+def test_down_keeps_nothing_that_git_has(world):
+    world.up(world.checkout("laptop", {"code": "v1"}, []))
+    world.down()
+    assert not world.cluster.snapshot.configs
+
+
+def test_replicas_that_have_split_a_folder_are_a_problem(world):
+    world.up(world.checkout("laptop", {"orders": ""}, [], scale=2))
+    for replica in (0, 1):
+        change(world.folder(replica=replica), {"orders": str(replica)})
+    world.cluster.run(120)
+    assert problems(world).keys() == {"folder_split"}
+
+
+@written_or_not
+@pytest.mark.parametrize("release", ["0.4", "0.5"])
+def test_an_older_client_undoes_nothing(world, written, release):
+    scaling = {"x-autoscale": {"min": 1, "max": 3, "cpu": 0.5}}
+    files = {"site/sub/code": "v1", "site/blank": ""}
+    world.up(world.checkout("laptop", files | {"site/acl": "closed"}, ["acl"], "./site:/app", deploy=scaling))
+    world.write(written)
+    clone = world.checkout("clone", files, ["acl"], "./site:/app", deploy=scaling)
+
+    def deploy_as_then():
+        request = convert(world.project(clone), "shop", keeps_writes=release == "0.5").request
+        request.ClearField("sent_folders")
+        request.allow_mount_changes = False
+        if release == "0.4":
+            request.services[0].ClearField("autoscale")
+            request.is_before_0_5 = True
+        return world.client.stacks.deploy(request)
+
+    assert is_unchanged(deploy_as_then())
+    clone.edit({"site/sub/code": "v2"})
+    deploy_as_then()
+    world.cluster.run(120)
+    assert world.files() == {"sub/code": "v2", "blank": "", "acl": "closed", **written}
