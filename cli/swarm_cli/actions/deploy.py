@@ -35,6 +35,7 @@ def deploy(
     pull: bool = False,
     replace: Collection[str] = (),
     allow_mount_changes: bool = False,
+    overwrite_files: Collection[str] = (),
 ) -> None:
     """Deploy a project as `stack`, print the changes, and wait until the services run.
 
@@ -59,6 +60,7 @@ def deploy(
         pull=pull,
         recreate=replace,
         allow_mount_changes=allow_mount_changes,
+        overwrite_files=overwrite_files,
         builder=Builder(local, quiet=wait.quiet),
         progress=show_or_keep,
     )
@@ -91,7 +93,7 @@ def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry
     if not dry_run:
         created = [change.id for change in response.changes if change.action == StackChange.ACTION_CREATED]
         changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
-        wait_for(session, running_services(response), wait, created=created, changed=changed)
+        wait_for(session, running_services(response), wait, created=created, changed=changed, said=response.warnings)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
         raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
 

@@ -34,12 +34,13 @@ def wait_for(
     *,
     created: Container[str] = (),
     changed: Container[str] = (),
+    said: Container[str] = (),
 ) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
     A timeout that the user did not choose leaves out the time that new tasks have to listen. On a terminal it
     ends early if a service cannot start; a script may be removing the cause meanwhile. The anonymous volumes of the
-    `created` services are named, and the files that did not reach the `changed` ones.
+    `created` services are named, and the files that did not reach the `changed` ones. Warnings in `said` are left out.
     """
     if wait.detach or not service_ids:
         return
@@ -58,12 +59,11 @@ def wait_for(
         if service.paused:
             warn(f"{service}; 'swarm-cli unpause' resumes it.")
         for sentence in service.folder_warnings:
-            warn(sentence)
-        if service.unsent_files and service.service_id in changed:
-            warn(
-                f"Your changes to {', '.join(service.unsent_files)} were not applied, because {service.name} may keep "
-                "its data there. If it does not, make them with 'swarm-cli cp' or 'exec', and restart it."
-            )
+            if sentence not in said:
+                warn(sentence)
+        is_unnamed = service.unsent_files and not service.folder_warnings  # by a manager of 0.5
+        if is_unnamed and service.service_id in changed:
+            warn(f"Your changes to {', '.join(service.unsent_files)} were not applied: {service.name} has data there.")
         if service.anonymous_targets and service.service_id in created and not wait.quiet:
             note(
                 f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "

@@ -31,7 +31,7 @@ from swarm_cli.flags.common import (
     wait_options,
     wide_option,
 )
-from swarm_cli.flags.mount_changes import mount_changes_option
+from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, file_options, project_options
@@ -65,6 +65,7 @@ stack.add_command(unfollow)
 @format_option
 @wait_options
 @mount_changes_option
+@overwrite_option
 def deploy(
     name: str,
     files: tuple[str, ...],
@@ -76,6 +77,7 @@ def deploy(
     detach: bool,
     quiet: bool,
     timeout_s: float,
+    overwrite_files: tuple[str, ...] = (),
 ) -> None:
     """Create or update a stack from a compose file.
 
@@ -93,6 +95,7 @@ def deploy(
         prune=prune,
         dry_run=dry_run,
         allow_mount_changes=allow_mount_changes,
+        overwrite_files=overwrite_files,
     )
 
 

@@ -10,7 +10,7 @@ from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import local_option, refuse_on_windows, some_services
 from swarm_cli.flags.common import format_option, wait_limits
-from swarm_cli.flags.mount_changes import mount_changes_option
+from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
 from swarm_cli.flags.project import ProjectChoice, project_options
 from swarm_cli.session import current
 
@@ -41,6 +41,7 @@ from swarm_cli.session import current
 @click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach.")
 @partial(wait_limits, timeout_flags=["--timeout", "--wait-timeout"])
 @mount_changes_option
+@overwrite_option
 def up(
     allow_mount_changes: bool,
     services: tuple[str, ...],
@@ -57,6 +58,7 @@ def up(
     must_wait: bool,
     quiet: bool,
     timeout_s: float,
+    overwrite_files: tuple[str, ...] = (),
 ) -> None:
     """Deploy the compose file in this folder, and wait until its services run.
 
@@ -87,4 +89,5 @@ def up(
         pull=pull == "always",
         replace=replace,
         allow_mount_changes=allow_mount_changes,
+        overwrite_files=overwrite_files,
     )

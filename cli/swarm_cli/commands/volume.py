@@ -221,7 +221,8 @@ def cancel(name: str) -> None:
     help="Allow files to change during the backup; a database may not recover from such a backup.",
 )
 @click.option("--force", "-f", is_flag=True, help="Replace FILE if it exists.")
-def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
+@click.option("--removed", is_flag=True, help="Save the files that deploys have removed or overwritten there instead.")
+def backup(name: str, file: str, node: str, live: bool, force: bool, removed: bool = False) -> None:
     """Back up a volume to a .tar.gz file.
 
     The backup is consistent: the command fails if a file changes during the backup. FILE may be - for standard output.
@@ -229,9 +230,10 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
     if file == "-" and sys.stdout.isatty():
         raise InputError("A backup is not written to a terminal; name a file, or redirect the output.")
     with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
-        write_archive(current().client.volumes.backup(BackupVolumeRequest(volume=name, node=node, live=live)), target)
+        request = BackupVolumeRequest(volume=name, node=node, live=live, removed=removed)
+        write_archive(current().client.volumes.backup(request), target)
     if file != "-":
-        echo(f"Saved the volume {name} to {file}.")
+        echo(f"Saved the {'removed files of' if removed else 'volume'} {name} to {file}.")
 
 
 @volume.command("restore")

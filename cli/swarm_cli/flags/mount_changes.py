@@ -7,3 +7,12 @@ mount_changes_option = click.option(
     is_flag=True,
     help="Continue if a service would no longer see its data, or a volume would ignore changed settings.",
 )
+
+overwrite_option = click.option(
+    "--overwrite-files",
+    multiple=True,
+    is_flag=False,
+    flag_value="*",
+    metavar="[PATH]",
+    help="Replace what containers wrote with your files: all that were not applied, or those at PATH in a container.",
+)
