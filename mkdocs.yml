@@ -69,6 +69,7 @@ nav:
       - reference/x-keys.md
       - reference/stacks.md
       - reference/volumes.md
+      - reference/project-files.md
       - reference/images.md
       - reference/routes.md
       - reference/updates.md
