@@ -15,7 +15,6 @@ from swarm_api.releases import Release
 
 from testbed import releases
 from testbed.cluster import Testbed
-from testbed.host import Host
 from tests.released.behaviour.outcomes import RECORD_FILE, Outcome, recorded
 from tests.released.behaviour.stories import (
     Line,
@@ -23,6 +22,7 @@ from tests.released.behaviour.stories import (
     Terminal,
     awaited_effect,
     new_host,
+    open_terminal,
     read_stories,
     start_cluster,
 )
@@ -44,8 +44,8 @@ def steady_effect(terminal: Terminal, line: Line) -> str:
     return effect
 
 
-def outcomes_of(story: Story, host: Host) -> dict[str, Outcome]:
-    terminal, outcomes = Terminal(host, story), {}
+def outcomes_of(story: Story, terminal: Terminal) -> dict[str, Outcome]:
+    outcomes = {}
     for line in story.lines:
         done = terminal.run(line)
         outcomes[line.name] = Outcome(done.returncode, steady_effect(terminal, line))
@@ -73,7 +73,8 @@ def main() -> None:
         start_cluster(host)
         for story in read_stories():
             if Release.of(story.since) <= Release.of(build.version) and story.lines[0].name not in outcomes:
-                outcomes |= outcomes_of(story, host)
+                with open_terminal(testbed, story, build) as terminal:
+                    outcomes |= outcomes_of(story, terminal)
                 write_record(file, outcomes)
     print(f"recorded {file}")
 

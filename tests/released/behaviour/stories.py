@@ -3,6 +3,7 @@
 import contextlib
 import shlex
 import subprocess
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,10 +12,13 @@ import yaml
 from testbed import fork_server
 from testbed.cluster import Testbed
 from testbed.errors import TestbedError
+from testbed.git_server import GitServer
 from testbed.host import Host
 from testbed.process import wait_until
+from testbed.releases import Build
 from testbed.swarm import Swarm
 
+_IMAGES = ["busybox:local"]
 _SHELL_SYNTAX = frozenset("|<>$;&")
 _PROBE_FUNCTIONS = """
 running() { docker ps --filter "name=^$1" --format '{{.Names}}' | cut -d. -f1 | sort; }
@@ -51,6 +55,8 @@ class Story:
     since: str
     files: dict[str, str]
     lines: list[Line]
+    needs_second_node: bool
+    needs_git_server: bool
 
 
 def read_stories() -> list[Story]:
@@ -60,12 +66,13 @@ def read_stories() -> list[Story]:
         for text in written["lines"].splitlines():
             command, _, probe = text.partition(" => ")
             lines.append(Line(name, command.strip(), probe.strip()))
-        stories.append(Story(name, written["since"], written.get("files", {}), lines))
+        files, needs = written.get("files", {}), written.get("needs", [])
+        stories.append(Story(name, written["since"], files, lines, "second node" in needs, "git server" in needs))
     return stories
 
 
 def new_host(testbed: Testbed) -> Host:
-    (host,) = testbed.renew(1, ["busybox:local"])
+    (host,) = testbed.renew(1, _IMAGES)
     return host
 
 
@@ -78,20 +85,19 @@ def start_cluster(host: Host) -> Swarm:
 
 
 class Terminal:
-    """Root's shell on the host, in the folder of a story."""
+    """Root's shell on the first host, in the folder of a story."""
 
-    def __init__(self, host: Host, story: Story) -> None:
-        self._host = host
-        self._folder = host.folder / "stories" / story.name
-        self._folder.mkdir(parents=True)
-        for name, text in story.files.items():
-            (self._folder / name).write_text(text)
+    def __init__(self, testbed: Testbed, folder: Path) -> None:
+        self._testbed, self._host, self._folder = testbed, testbed.hosts[0], folder
 
     def run(self, line: Line) -> subprocess.CompletedProcess[str]:
         """Run the line, and keep its output for the probe."""
         program, *words = shlex.split(line.command, comments=True)
         is_plain = program == "swarm-cli" and _SHELL_SYNTAX.isdisjoint(line.command)
-        if is_plain and fork_server.is_enabled():
+        if program == "power-off":
+            self._testbed.host(*words).power_off()
+            done = subprocess.CompletedProcess(line.command, 0, "", "")
+        elif is_plain and fork_server.is_enabled():
             with contextlib.chdir(self._folder):  # a fork starts much sooner, and in our folder
                 done = Swarm([self._host]).cli(*words, check=False)
         else:
@@ -107,6 +113,39 @@ class Terminal:
 
     def _shell(self, script: str) -> subprocess.CompletedProcess[str]:
         return self._host.run(["env", "-C", self._folder, "sh", "-c", script], check=False, stdin="")
+
+
+@contextlib.contextmanager
+def open_terminal(testbed: Testbed, story: Story, build: Build | None = None) -> Iterator[Terminal]:
+    """Provide the story's files and what it needs. A second node runs `build`, or else this code."""
+    host = testbed.hosts[0]
+    folder = host.folder / "stories" / story.name
+    folder.mkdir(parents=True)
+    with contextlib.ExitStack() as provided:
+        if story.needs_second_node:
+            provided.enter_context(_second_node(testbed, build))
+        if story.needs_git_server:
+            server = provided.enter_context(GitServer(folder / "git", host))
+            server.be_trusted_by([host])
+            (folder / "git/url").write_text(server.https_url)
+        for name, text in story.files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
+        yield Terminal(testbed, folder)
+
+
+@contextlib.contextmanager
+def _second_node(testbed: Testbed, build: Build | None) -> Iterator[None]:
+    first, second = testbed.up(2, images=_IMAGES)
+    swarm = Swarm([first, second], managers=1)
+    try:
+        if build:
+            build.install(second)
+        swarm.form()
+        yield
+    finally:
+        second.destroy()
+        swarm.cli("node", "rm", "--force", second.name, check=False)
 
 
 def awaited_effect(terminal: Terminal, line: Line, wanted: str) -> str:

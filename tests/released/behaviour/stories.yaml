@@ -5,6 +5,8 @@
 #
 # All stories share one node, so each uses names of its own and removes its services. Do not change a recorded story:
 # add another, and record the releases again.
+#
+# With `needs`, a story gets a `second node`, which the line `power-off n2` kills, or a `git server` in its folder `git`.
 
 cluster:
   since: "0.1"
@@ -394,3 +396,121 @@ bounds:
     swarm-cli service logs bounds_db  => grep -c begun out
     swarm-cli cluster update --kept-logs-age 14d --kept-logs-size 1g
     swarm-cli cluster log-drain status
+
+elastic:
+  since: "0.5"
+  lines: |
+    swarm-cli service create --name elastic --stop-signal SIGKILL --autoscale-min 2 --autoscale-max 3 --autoscale-cpu 0.5 busybox:local httpd -f  => running elastic
+    swarm-cli service ls  => printed 'autoscale 2-3'
+    swarm-cli service scale elastic=1  => running elastic
+    swarm-cli service update --no-autoscale elastic  => running elastic
+    swarm-cli service scale elastic=1 # without autoscaling  => running elastic
+    swarm-cli service rm elastic  => running elastic
+
+follows:
+  since: "0.5"
+  needs: [git server]
+  files:
+    git/work/compose.yaml: |
+      services:
+        web:
+          image: busybox:local
+          command: httpd -f
+          stop_signal: SIGKILL
+          environment: {WORDS: "first ${COLOUR}"}
+          deploy: {update_config: {monitor: 100ms}}
+    commit: &commit |
+      cd "$1" && git add --all && git -c user.name=Ann -c user.email=ann@example.com commit -m "$2"
+  lines: |
+    sh commit git/work Begin && git -C git/work push ../shop.git main
+    swarm-cli secret create follows_token git/token
+    swarm-cli stack follow follows $(cat git/url) --secret follows_token -e COLOUR=red  => inside follows env | grep WORDS
+    sed -i s/first/second/ git/work/compose.yaml && sh commit git/work Reword && git -C git/work push ../shop.git main
+    swarm-cli stack sync follows  => inside follows env | grep WORDS
+    swarm-cli stack ls  => printed current Reword
+    swarm-cli stack rollback follows  => inside follows env | grep WORDS
+    swarm-cli stack follow follows  => printed suspended
+    swarm-cli stack sync --resume follows  => inside follows env | grep WORDS
+    swarm-cli stack unfollow follows  => running follows
+    swarm-cli stack sync follows # no longer followed
+    swarm-cli stack rm follows  => running follows
+
+# The whole project is mounted. New code arrives, and the database stays as the container has written it.
+# The image has no SQLite, so the container appends to the file.
+with-git:
+  since: "0.5"
+  files:
+    with-git/compose.yaml: &whole-project |
+      services:
+        web:
+          image: busybox:local
+          command: httpd -f
+          stop_signal: SIGKILL
+          working_dir: /app
+          volumes: [".:/app"]
+          deploy: {update_config: {monitor: 100ms}}
+    with-git/.gitignore: db.sqlite3
+    with-git/main.py: first
+    with-git/unused.py: first
+    commit: *commit
+    add-table: &add-table |
+      import sqlite3, sys
+      sqlite3.connect(sys.argv[1]).execute(f"create table {sys.argv[2]} (name)")
+  lines: |
+    python3 add-table with-git/db.sqlite3 orders && git init with-git && sh commit with-git Begin
+    swarm-cli up -f with-git/compose.yaml  => inside with-git sh -c 'grep . *.py; head -c6 db.sqlite3'
+    swarm-cli exec with-git_web sh -c 'echo teapot >> db.sqlite3'
+    echo second | tee with-git/main.py with-git/added.py && rm with-git/unused.py && sh commit with-git Change
+    swarm-cli up -f with-git/compose.yaml # new code  => inside with-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
+    echo third > with-git/main.py && python3 add-table with-git/db.sqlite3 trials
+    swarm-cli up -f with-git/compose.yaml # after a local run  => inside with-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
+    swarm-cli down -f with-git/compose.yaml  => running with-git
+    swarm-cli up -f with-git/compose.yaml # after down  => inside with-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
+    swarm-cli stack rm with-git  => running with-git
+
+no-git:
+  since: "0.5"
+  files:
+    no-git/compose.yaml: *whole-project
+    no-git/main.py: first
+    no-git/unused.py: first
+    add-table: *add-table
+  lines: |
+    python3 add-table no-git/db.sqlite3 orders
+    swarm-cli up -f no-git/compose.yaml  => inside no-git sh -c 'grep . *.py; head -c6 db.sqlite3'
+    swarm-cli exec no-git_web sh -c 'echo teapot >> db.sqlite3'
+    echo second | tee no-git/main.py no-git/added.py && rm no-git/unused.py
+    swarm-cli up -f no-git/compose.yaml # new code  => inside no-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
+    echo third > no-git/main.py && python3 add-table no-git/db.sqlite3 trials
+    swarm-cli up -f no-git/compose.yaml # after a local run  => inside no-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
+    swarm-cli stack rm no-git  => running no-git
+
+# Git ignores ./dist, and its mount lacks `:ro`. Still it holds no replica: n1 runs one of the two until n2 dies.
+rebuilt:
+  since: "0.5"
+  needs: [second node]
+  files:
+    .gitignore: dist/
+    compose.yaml: |
+      services:
+        web:
+          image: busybox:local
+          command: httpd -f -h /www
+          stop_signal: SIGKILL
+          volumes: ["./dist:/www"]
+          deploy: {replicas: 2, update_config: {monitor: 100ms}}
+    build: |
+      rm -rf dist && mkdir -p dist/assets && echo "$1" | tee dist/index.html "dist/assets/$1.js" "dist/assets/$1.png"
+    served: |
+      for slot in 1 2; do swarm-cli exec rebuilt_web.$slot sh -c 'wget -qO- 127.0.0.1; ls /www/assets'; done
+    commit: *commit
+  lines: |
+    git init && sh build first && sh commit . Begin
+    swarm-cli up  => running rebuilt; sh served
+    sh build second
+    swarm-cli up # rebuilt  => running rebuilt; sh served
+    swarm-cli volume ls  => printed rebuilt
+    power-off n2
+    timeout 60 sh -c 'until [ $(docker ps -q -f name=^rebuilt | wc -l) = 2 ]; do sleep 0.5; done'  => running rebuilt; sh served
+    swarm-cli node rm n2
+    swarm-cli down  => running rebuilt
