@@ -14,6 +14,7 @@ from tests.released.documents import losses, shape, time_shift
 from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
 from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
 from tests.released.site import ALERT_PATHS, FOLDER, TARGET, Site
+from tests.released.studio import GREETING, WIKI_FILES, Studio
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -51,6 +52,7 @@ def swarm(sample: Sample) -> Swarm:
 def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm) -> None:
     sample.make()
     Site(sample).make()
+    Studio(sample).make()
     Depot(sample).make()
 
     def is_serving(host: str) -> bool:
@@ -59,7 +61,7 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm)
     swarm.wait(lambda: is_serving("own.test") and is_serving("private.test"), "the probes of the routes", 60)
     present = set().union(*(shape(sample.listing(line), f"{line}: ") for line in LISTINGS))
     gone = []
-    for release in sorted({*releases_with("surface.txt")} & {*releases_with("listings.json.xz")}):
+    for release in releases_with("surface.txt"):
         printed = set().union(*(shape(document, f"{line}: ") for line, document in listings_of(release).items()))
         accepted = [*exceptions(RECORDS / release / "output-exceptions.txt"), _WRONG_IN_ALL]
         gone += [f"only in {release}: {line}" for line in unexcused(sorted(printed - present), accepted)]
@@ -92,11 +94,23 @@ def depot(sample: Sample, release: str) -> Depot | None:
     return prepared
 
 
+@pytest.fixture
+def studio(sample: Sample, site: Site | None, release: str) -> Studio | None:
+    """The part with a follow and writable folders; None before 0.5."""
+    if not site or Release.of(release) < Release(0, 5):
+        return None
+    prepared = Studio(sample)
+    prepared.serve_repository()
+    return prepared
+
+
 @pytest.mark.parametrize("release", releases_with("node.tar.xz"))
 def test_a_nodes_folder_opens(
-    sample: Sample, swarm: Swarm, site: Site | None, depot: Depot | None, release: str
+    sample: Sample, swarm: Swarm, site: Site | None, depot: Depot | None, studio: Studio | None, release: str
 ) -> None:
     sample.host.run(["tar", "-xf", RECORDS / release / "node.tar.xz", "-C", STATE_DIR])
+    if studio:
+        studio.unpack_volumes()
     swarm.start_daemon(sample.host)
     assert_is_whole(sample, release)
     if site:
@@ -104,7 +118,12 @@ def test_a_nodes_folder_opens(
     if site and depot:
         assert re.findall(r"café-\d+", sample.run("service logs gone")) == LAST_WORDS
         assert_depot_works(sample, site, depot)
+    if studio:
+        assert_blog_follows(sample, studio)
+        assert_wiki_merges(sample, studio)
     assert_works(sample, had_page=site is not None)
+    if studio:
+        assert_wiki_deletes(studio)
 
 
 @pytest.mark.parametrize("release", releases_with("cluster.backup"))
@@ -118,7 +137,7 @@ def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -
 @pytest.mark.parametrize("release", releases_with("site.tar.xz"))
 @pytest.mark.usefixtures("swarm")
 def test_a_cluster_and_its_data_come_back_from_a_target(
-    sample: Sample, site: Site, depot: Depot | None, release: str
+    sample: Sample, site: Site, depot: Depot | None, studio: Studio | None, release: str
 ) -> None:
     restore(sample, release, "--from", TARGET)
     sample.run("backups restore --all --yes")
@@ -131,15 +150,26 @@ def test_a_cluster_and_its_data_come_back_from_a_target(
     if depot:
         sample.swarm.wait(lambda: depot.stock() == STOCK, "the database's keys", 60)
         assert_depot_works(sample, site, depot)
+    if studio:
+        sample.run("cluster finalize --yes")  # the test of the node's folder deploys before that
+        assert_blog_follows(sample, studio, "--resume")
+        assert_wiki_merges(sample, studio)
 
 
 def restore(sample: Sample, release: str, *source: str) -> None:
-    """Restore the cluster, and assert that only its former manager has changed."""
+    """Restore the cluster, and assert that only what a restore changes is different."""
     sample.swarm.cli("restore", *source, "--passphrase-file", "/run/shop/secret", "--advertise-addr", ADDRESS)
     demoted = ["node ls: *.role was 'manager' and is 'worker'", "node ls: *.manager_address was *"]
     # The new node takes the old one's name.
     renamed = ["node ls: *.spec.hostname was *", "backups ls *.spec.node_name was 'n1' and is 'n1-*'"]
-    assert_is_whole(sample, release, *demoted, *renamed)
+    suspended = [
+        "stack *.follow.generation was *",
+        "stack *.follow.suspended was '' and is *",
+        "stack *.reason was 'The stack runs *",
+        "stack *.state was 'current' and is 'suspended'",
+    ]
+    unread = "backup-target inspect: *.is_unread was False and is True"
+    assert_is_whole(sample, release, *demoted, *renamed, *suspended, unread)
 
 
 def remove_old_node(sample: Sample, release: str) -> None:
@@ -167,6 +197,29 @@ def assert_depot_works(sample: Sample, site: Site, depot: Depot) -> None:
     sample.run("service scale depot_member=2")  # waits until both are ready
     maintenance = swarm.cli("node", "update", "--availability", "maintenance", "n1", check=False)
     assert "--ignore-budget" in maintenance.stderr
+
+
+def assert_blog_follows(sample: Sample, studio: Studio, *sync_flags: str) -> None:
+    """The autoscaling range holds, and a new commit is deployed with the stored token and variable."""
+    assert "autoscal" in sample.swarm.cli("service", "scale", "blog_web=4", check=False).stderr
+    studio.commit(edition=2)
+    sample.swarm.cli("stack", "sync", *sync_flags, "blog")
+    assert studio.blog_variables() == ["2", GREETING]
+
+
+def assert_wiki_merges(sample: Sample, studio: Studio) -> None:
+    """A deploy tells the user's files from the container's, which takes the release's `.raftswarm-sent`."""
+    sample.swarm.wait(lambda: studio.wiki_files() == WIKI_FILES, "the wiki's files", 60)
+    studio.deploy_wiki("echo third | tee app/main.py theme/site.css app/pages/*")
+    assert studio.wiki_files() == WIKI_FILES | {"app/main.py": "third", "theme/site.css": "third"}
+
+
+def assert_wiki_deletes(studio: Studio) -> None:
+    """Once the upgrade is finalized, a deploy removes a file that the release has sent, and no other."""
+    expected = studio.wiki_files()
+    del expected["app/unused.py"]
+    studio.deploy_wiki("rm app/unused.py")
+    assert studio.wiki_files() == expected
 
 
 def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:

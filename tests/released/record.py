@@ -18,6 +18,7 @@ from tests.released.depot import Depot
 from tests.released.records import RECORDS
 from tests.released.sample import IMAGE, LISTINGS, Sample
 from tests.released.site import FOLDER, Site
+from tests.released.studio import Studio
 
 BUF = CHECKOUT / "manager/web/node_modules/.bin/buf"
 
@@ -42,12 +43,15 @@ def record_state(build: releases.Build, record: Path) -> None:
         sample = Sample(host, may_lack_commands=True)
         sample.make()
         Site(sample).make()
+        studio = Studio(sample)
+        studio.make()
         Depot(sample).make()
         listings = {line: found for line in LISTINGS if (found := sample.listing(line)) is not None}
         (record / "listings.json.xz").write_bytes(lzma.compress(json.dumps(listings, indent=1).encode()))
         sample.swarm.cli("backup", host.folder / "cluster.backup", "--passphrase-file", "/run/shop/secret")
         shutil.copyfile(host.folder / "cluster.backup", record / "cluster.backup")
         sample.run("backup-target sync")
+        studio.save_volumes()
         host.power_off()  # nothing may write while the files are read
         host.power_on()
         host.run(["tar", "-cJf", record / "node.tar.xz", "-C", STATE_DIR, "--exclude=./log", "."])

@@ -72,6 +72,8 @@ STORED = (
     "config inspect conf",
     "stack ls",
     "stack history shop",
+    "stack history blog",
+    "stack follow blog",
     "volume ls",
     "user ls",
     "group ls",
