@@ -4,6 +4,7 @@ import pytest
 
 from tests.data_safety.run import parse
 from tests.data_safety.search import check, generate
+from tests.sampling import sampled
 
 SEEDS = 16  # `scripts/soak data --backups` tries more
 
@@ -17,7 +18,7 @@ KNOWN = {
 }
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=2))
 def test_random_sequences(process, seed):
     if failure := process.apply(check, (generate(seed, 6, backups=True), seed)):
         pytest.fail(failure, pytrace=False)

@@ -9,11 +9,12 @@ from swarm_manager.errors import RefusedError
 from tests.data_safety.budget_run import BudgetRun
 from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
+from tests.sampling import sampled
 
 SEEDS = 3  # `scripts/soak data --budgets` tries more
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=1))
 def test_random_sequences(process, seed):
     if failure := process.apply(check, (generate(seed, 4, budgets=True), seed)):
         pytest.fail(failure, pytrace=False)

@@ -8,6 +8,7 @@ from swarm_api.kinds import name_of
 from tests.data_safety.release_run import ReleaseRun
 from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
+from tests.sampling import sampled
 
 SEEDS = 80  # `scripts/soak data` tries thousands
 RELEASE_SEEDS = 40
@@ -34,19 +35,19 @@ RARE = {
 }
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=6))
 def test_random_sequences(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed), seed)):
         pytest.fail(failure, pytrace=False)
 
 
-@pytest.mark.parametrize("seed", range(RELEASE_SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(RELEASE_SEEDS), short=3))
 def test_random_releases(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed, 8, releases=True), seed)):
         pytest.fail(failure, pytrace=False)
 
 
-@pytest.mark.parametrize("seed", range(CONTAINER_SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(CONTAINER_SEEDS), short=3))
 def test_random_containers(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed, 8, containers=True), seed)):
         pytest.fail(failure, pytrace=False)

@@ -5,6 +5,7 @@ import pytest
 from tests.data_safety.plain_run import BAD, GOOD
 from tests.data_safety.run import parse
 from tests.data_safety.search import check, generate
+from tests.sampling import sampled
 
 SEEDS = 6  # `scripts/soak data --plain` tries more
 
@@ -17,7 +18,7 @@ def test_every_kind_of_release(process, replicas, kinds):
         pytest.fail(failure, pytrace=False)
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=1))
 def test_random_releases(process, seed):
     if failure := process.apply(check, (generate(seed, 5, plain=True), seed)):
         pytest.fail(failure, pytrace=False)

@@ -14,7 +14,7 @@ REWRITE = bool(os.environ.get("REWRITE_SCENARIOS"))
 @pytest.mark.long
 @pytest.mark.parametrize(
     "new_leaders",
-    [pytest.param(False, id="one leader"), pytest.param(True, id="a new leader at every plan")],
+    [pytest.param(False, id="one leader"), pytest.param(True, id="a new leader at every plan", marks=pytest.mark.rest)],
 )
 @pytest.mark.parametrize("path", SCENARIOS, ids=[path.stem for path in SCENARIOS])
 def test_scenario(path: Path, new_leaders: bool) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.sampling import sampled
 from tests.sim.sabotage import SABOTAGES
 
 ROOT = Path(__file__).parents[2]
@@ -71,6 +72,7 @@ def test_the_same_seed_plays_the_same() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.rest
 @pytest.mark.timeout(600)
 def test_many_histories_hold_and_contain_every_fault() -> None:
     done = simulate("--seeds", "150", "--start", "1000")
@@ -89,7 +91,7 @@ def test_histories_that_once_failed_hold() -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("mitigation", sorted(SABOTAGES))
+@pytest.mark.parametrize("mitigation", sampled(sorted(SABOTAGES), short=2))
 def test_with_a_mitigation_off_the_violation_is_found(mitigation: str) -> None:
     done = simulate(
         "--seeds", "2000", "--start", str(FIRST_SEEDS.get(mitigation, 0)), "--without", mitigation, "--stop-at", "1"

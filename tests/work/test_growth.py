@@ -17,7 +17,11 @@ GROWTH = {
 
 
 @pytest.mark.parametrize(
-    ("small", "large"), [pytest.param(20, 220, marks=pytest.mark.long), pytest.param(100, 1000, marks=pytest.mark.soak)]
+    ("small", "large"),
+    [
+        pytest.param(20, 220, marks=[pytest.mark.long, pytest.mark.rest]),
+        pytest.param(100, 1000, marks=pytest.mark.soak),
+    ],
 )
 @pytest.mark.timeout(300)
 def test_a_change_costs_by_its_own_size(small, large, tmp_path):

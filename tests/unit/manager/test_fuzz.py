@@ -23,6 +23,7 @@ from swarm_api.types_pb2 import NodeRole
 from swarm_manager.ca import pki
 from swarm_manager.rpc.auth import MANAGER, USER, WORKER, Caller
 
+from tests.sampling import sampled
 from tests.unit.manager.in_process_manager import CA, REJOINED_WITH, RULES, WORKER_NODE, InProcessManager
 from tests.unit.manager.malicious_requests import MaliciousRequests
 from tests.unit.manager.stores import cluster, furnished, joiner
@@ -88,7 +89,7 @@ async def test_valid_requests_are_granted(path: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("path", sorted(RULES))
+@pytest.mark.parametrize("path", sampled(sorted(RULES), short=20))
 async def test_malicious_requests_are_answered_or_refused_and_poison_nothing(path: str) -> None:
     for number in range(ROUNDS):
         seed = f"{path} {number}"
@@ -115,7 +116,7 @@ def leads_on(manager: InProcessManager, after: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("path", sorted(RULES))
+@pytest.mark.parametrize("path", sampled(sorted(RULES), short=20))
 async def test_who_may_not_call_changes_nothing_whatever_it_sends(path: str) -> None:
     async with in_process_manager() as manager:
         before = manager.store.snapshot
@@ -128,7 +129,7 @@ async def test_who_may_not_call_changes_nothing_whatever_it_sends(path: str) -> 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("path", sorted(RULES))
+@pytest.mark.parametrize("path", sampled(sorted(RULES), short=20))
 async def test_bytes_that_are_no_request_are_refused(path: str) -> None:
     async with in_process_manager() as manager:
         for number in range(ROUNDS):

@@ -52,6 +52,7 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, Caller
 from swarm_manager.rpc.door import Door
 from swarm_manager.rpc.status import StatusError
 
+from tests.sampling import sampled
 from tests.unit.manager.in_process_manager import CA, RULES, door_to, handlers_of
 from tests.unit.manager.malicious_requests import MaliciousRequests
 from tests.unit.manager.stores import MemoryStore, cluster, furnished, node
@@ -729,7 +730,7 @@ def outside(view: View) -> dict[str, Message]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(ROUNDS))
+@pytest.mark.parametrize("seed", sampled(range(ROUNDS), short=1))
 async def test_whatever_a_deployer_sends_nothing_changes_outside_of_its_namespace(
     ask: Ask, store: MemoryStore, seed: int
 ) -> None:

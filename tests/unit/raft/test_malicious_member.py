@@ -14,6 +14,7 @@ from swarm_manager.raft.config import Member
 from swarm_manager.raft.consensus.core import RaftCore
 from swarm_manager.raft.errors import CommittedEntryLost, WireError
 
+from tests.sampling import sampled
 from tests.sim.oracle import Violation
 from tests.sim.world import ADDRESS
 from tests.unit.raft.lab import leader, world, write
@@ -46,7 +47,7 @@ def frame(rng: random.Random, core: RaftCore) -> bytes:
     return codec.encode({"type": name, **fields})
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", sampled(range(25), short=5))
 def test_it_costs_at_most_a_link_a_term_or_a_process_that_ends_on_purpose(seed: int) -> None:
     rng = random.Random(seed)
     lab = world(compact_entries=rng.choice((5, 1000)))

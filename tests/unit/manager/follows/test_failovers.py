@@ -12,6 +12,7 @@ from swarm_api.kinds import SERVICE
 from swarm_manager.errors import OutcomeUnknownError, UnavailableError
 from swarm_manager.rpc.status import StatusError
 
+from tests.sampling import sampled
 from tests.unit.manager.follows.followed import Followed, deploy_of
 
 _STEPS = 150
@@ -89,7 +90,7 @@ class Simulation:
         await self.shop.poll()
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", sampled(range(25), short=3))
 async def test_no_commit_is_lost_and_none_replaces_a_newer_one(seed):
     simulation = Simulation(seed)
     shop = simulation.shop
