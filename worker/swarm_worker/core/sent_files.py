@@ -47,6 +47,7 @@ class Record(NamedTuple):
     is_written: bool = False  #: a container has changed, added or deleted it
     copied_back: str = ABSENT  #: the digest of the container's version, when the user last sent exactly that
     absent_from: str = ""  #: the release that the volume had before the path was added
+    folder: str = ""  #: the list's key of its folder, which tells where a file was when its path is nowhere any more
 
 
 class VolumeContent(Protocol):
@@ -92,16 +93,18 @@ def merge(
     release: str = "",
     overwrite: Collection[str] = (),
     is_loaded: bool = False,
+    deleted_in: Collection[str] = (),
 ) -> Merge:
     """Decide for all paths.
 
     `release` is the digest of the sent files. `overwrite` has the paths at which the user wants their own files.
     `is_loaded` says that the volume began empty and got a database's dump; `before` then has what the image wrote.
+    `deleted_in` has the folders from which a container has deleted a file that is not in `before`.
     """
     if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
         tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
         before = {path: record for path, record in before.items() if path in tracked}
-    return _Merger(before, sent, volume, release, frozenset(overwrite)).decide(is_loaded=is_loaded)
+    return _Merger(before, sent, volume, release, frozenset(overwrite)).decide(deleted_in, is_loaded=is_loaded)
 
 
 class _Merger:
@@ -117,10 +120,12 @@ class _Merger:
         self._release, self._overwrite = release, overwrite
         self._digests = {path: entry_digest(path, entry) for path, entry in sent.entries.items()}
         self._fates: dict[str, Fate] = {}
+        self._with_deletions: set[str] = set()
         self._present = cache(volume.digest)
         self._has_writes = cache(self._find_writes)
 
-    def decide(self, *, is_loaded: bool) -> Merge:
+    def decide(self, deleted_in: Collection[str], *, is_loaded: bool) -> Merge:
+        self._with_deletions.update(outer for folder in deleted_in for outer in (folder, *parents_of(folder)))
         fates = self._fates
         for path in sorted(self._before.keys() | self._digests.keys()):
             fates[path] = self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
@@ -189,7 +194,7 @@ class _Merger:
         return old.is_written or present != old.digest or is_ignored_database
 
     def _find_writes(self, folder: str) -> bool:
-        if any(map(self._is_written, self._volume.files_below(folder))):
+        if folder in self._with_deletions or any(map(self._is_written, self._volume.files_below(folder))):
             return True
         if folder not in self._digests:
             return False
@@ -244,11 +249,14 @@ class _Merger:
                     self._fates[member] = Fate.OVERWRITE
 
     def _is_asked_for(self, path: str) -> bool:
+        database = self._database_of(path) or path
+        if database not in self._digests and is_within(database, self._sent.left_out):
+            return False
         if ALL_NAMED in self._overwrite and self._is_named(path):
             return True
         is_of_container_alone = path not in self._digests and self._fates[path] is Fate.UNCHANGED
         is_open = self._fates[path] is not Fate.APPLY and not is_of_container_alone
-        return is_open and is_within(path, self._overwrite) and not is_within(path, self._sent.left_out)
+        return is_open and is_within(path, self._overwrite)
 
     def _is_named(self, path: str) -> bool:
         """Say whether this is a change of the deploying checkout, and is not applied."""

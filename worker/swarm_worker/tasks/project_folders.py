@@ -161,7 +161,7 @@ class _Volume:
         for path, entry in sent.entries.items():
             record = Record(entry_digest(path, entry), entry.mode, entry.modified_ns or filled_ns, entry.git)
             self._files.write(path, entry, _access_of(entry), record.modified_ns, is_synced=False)
-            listed.files[key_of(path)] = record
+            listed.files[key_of(path)] = sent_list.placed(path, record)
         self._files.sync(sent.entries)
         return listed
 

@@ -4,12 +4,17 @@ The files lie next to those of the volume, so no container serves them, and the 
 """
 
 import shutil
+from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from swarm_api.files.atomic_file import sync_folder
+from swarm_api.spec._sent_files import FOLDER, JOURNAL_ENDINGS
 
+from swarm_worker.core.sent_files import Record
 from swarm_worker.volumes.folder_files import FolderFiles
+from swarm_worker.volumes.sent_list import Overwrite, SentList, key_of
 
 KEPT_REMOVALS = 20
 REMOVED, OVERWRITTEN = "removed", "overwritten"
@@ -20,7 +25,7 @@ def removed_files_of(folder: Path) -> Path:
     return folder.with_name("removed")
 
 
-def new_place(folder: Path, kind: str) -> FolderFiles:
+def new_place(folder: Path, kind: str) -> Path:
     """Make a folder for one deploy's files. Overwritten ones stay for good: no one else has what a container wrote."""
     home = removed_files_of(folder)
     home.mkdir(mode=0o700, exist_ok=True)
@@ -30,4 +35,28 @@ def new_place(folder: Path, kind: str) -> FolderFiles:
             shutil.rmtree(old)
     place.mkdir()
     sync_folder(home)
-    return FolderFiles(place)
+    return place
+
+
+def undo_overwrite(folder: Path, listed: SentList, before: Mapping[str, Record]) -> None:
+    """Put back what the latest overwrite has set aside, because the release from before it returns.
+
+    If a container has written one of the user's versions since, all of them stay, and are the cluster's.
+    """
+    overwrite, volume = listed.last_overwrite, FolderFiles(folder)
+    listed.last_overwrite = Overwrite("", "", {})
+    put = [path for path, record in before.items() if key_of(path) in overwrite.files and record.digest != FOLDER]
+    # A container can write the list, so its text never becomes a path.
+    place = next((one for one in removed_files_of(folder).glob("*") if one.name == overwrite.place), None)
+    set_aside = list(FolderFiles(place).files_below("")) if place else []
+    related = (path + ending for path in (*put, *set_aside) for ending in ("", *JOURNAL_ENDINGS))
+    if place is None or any(volume.digest(path) != before.get(path, Record()).digest for path in related):
+        listed.files |= {key_of(path): before[path]._replace(is_written=True) for path in put}
+        return
+    removed = FolderFiles(new_place(folder, REMOVED))
+    for path in put:
+        with suppress(FileNotFoundError):
+            volume.move_to(removed, path)
+    for path in set_aside:
+        FolderFiles(place).move_to(volume, path)
+    listed.files |= overwrite.files

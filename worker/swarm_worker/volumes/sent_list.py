@@ -10,12 +10,13 @@ Format 1 is that of release 0.5: it has no key `format`, a file is `[digest, uid
 
 import json
 import os
+import posixpath
 import stat
 from contextlib import suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
@@ -34,6 +35,14 @@ class LaterFormatError(OSError):
     """A later release has written the list."""
 
 
+class Overwrite(NamedTuple):
+    """What it takes to undo an overwrite."""
+
+    release: str  #: the one before it
+    place: str  #: the name of the folder into which it has set files aside
+    files: dict[str, Record]  #: as they were
+
+
 @dataclass
 class SentList:
     """Paths and names of services are given as their `key_of`."""
@@ -47,11 +56,17 @@ class SentList:
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
     is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
     overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
+    last_overwrite: Overwrite = field(default_factory=lambda: Overwrite("", "", {}))
 
 
 def key_of(name: str) -> str:
     """Return what stands for a path or a name in the list."""
     return sha256(os.fsencode(name)).hexdigest()[:20]
+
+
+def placed(path: str, record: Record) -> Record:
+    """Return the record with the key of the path's folder."""
+    return record._replace(folder=key_of(posixpath.dirname(path)))
 
 
 def is_untouched(folder: Path) -> bool:
@@ -92,6 +107,7 @@ def _decoded(stored: dict[str, Any]) -> SentList:
     number = int(stored.get("format", 1))
     if number > FORMAT:
         raise LaterFormatError(f"its {LIST_NAME} has the format {number} of a later release; upgrade this node")
+    release, place, overwritten = stored.get("last_overwrite", ("", "", {}))
     return SentList(
         format=number,
         release=str(stored["release"]),
@@ -102,6 +118,7 @@ def _decoded(stored: dict[str, Any]) -> SentList:
         services=dict(stored["services"]),
         is_loaded=bool(stored["is_loaded"]),
         overwritten_ns=int(stored.get("overwritten_ns", 0)),
+        last_overwrite=Overwrite(str(release), str(place), _records(overwritten)),
     )
 
 

@@ -12,7 +12,8 @@ from swarm_api.spec._sent_files import FOLDER, SentFiles
 from swarm_worker.core.sent_files import ABSENT, Fate, Merge, Record, merge
 from swarm_worker.volumes import removed_files
 from swarm_worker.volumes.folder_files import OBSTACLES, Access, FolderFiles, entries
-from swarm_worker.volumes.sent_list import SentList, key_of, write_list
+from swarm_worker.volumes.removed_files import undo_overwrite
+from swarm_worker.volumes.sent_list import Overwrite, SentList, key_of, placed, write_list
 
 #: Held by whatever reads a list in order to merge.
 merging = threading.Lock()
@@ -35,11 +36,24 @@ class WrittenFolder:
     def plan(self, overwrite: Collection[str], release: str = "") -> Merge:
         """Decide, and change nothing."""
         is_loaded = self._listed.is_loaded
-        return merge(self.before, self._sent, self._files, release=release, overwrite=overwrite, is_loaded=is_loaded)
+        return merge(
+            self.before,
+            self._sent,
+            self._files,
+            release=release,
+            overwrite=overwrite,
+            is_loaded=is_loaded,
+            deleted_in=self._deleted_in(),
+        )
 
     def apply(self, release: str, overwrite: Collection[str], mount_points: Container[str]) -> list[str]:
         """Merge the files, and update the list, which the caller has to store. Return what is not applied."""
+        if self._listed.last_overwrite.release == release:
+            undo_overwrite(self._folder, self._listed, self.before)
+            self.before = self._records_by_path()
         decided = self.plan(overwrite, release)
+        if overwritten := [path for path, fate in decided.fates.items() if fate is Fate.OVERWRITE]:
+            self._note_overwrite(release, overwritten)
         records = dict(decided.records)
         for path in (decided.found.keys() & records.keys()) - self.before.keys():
             records[path] = records[path]._replace(absent_from=self._listed.release)
@@ -53,6 +67,20 @@ class WrittenFolder:
         self._update_list(release, records)
         unapplied = (path for path in self._failed if path in records or decided.found[path] != FOLDER)
         return [*decided.not_applied, *unapplied]
+
+    def _note_overwrite(self, release: str, paths: list[str]) -> None:
+        if release != self._listed.release:
+            records = {key_of(path): self.before.get(path, Record()) for path in paths}
+            place = self._aside(removed_files.OVERWRITTEN).name
+            self._listed.last_overwrite = Overwrite(self._listed.release, place, records)
+
+    def _deleted_in(self) -> set[str]:
+        """Return the nearest known folders around the listed files that neither the volume nor the release has."""
+        files, paths = self._listed.files, {key_of(path): path for path in self.before}
+        keys = {record.folder for key, record in files.items() if key not in paths and record.digest != FOLDER}
+        while outer := {files[key].folder for key in keys - paths.keys() if key in files} - keys:
+            keys |= outer
+        return {paths[key] for key in keys & paths.keys()}
 
     def _is_owned_as_sent(self) -> bool:
         top, access = self._sent.entries.get(""), self._files.access("")
@@ -109,11 +137,11 @@ class WrittenFolder:
             self._files.remove_empty_folder(path)
         elif is_asked_for:
             with suppress(FileNotFoundError):
-                self._files.move_to(self._aside(removed_files.OVERWRITTEN), path)
+                self._files.move_to(FolderFiles(self._aside(removed_files.OVERWRITTEN)), path)
         elif entry is None or entry.is_folder:
             if self._files.digest(path) != found:
                 raise FileExistsError
-            self._files.move_to(self._aside(removed_files.REMOVED), path)
+            self._files.move_to(FolderFiles(self._aside(removed_files.REMOVED)), path)
 
     def _change_mode(self, path: str, mode: int) -> None:
         """Apply a mode that the user has changed, unless a container has changed it too."""
@@ -135,10 +163,8 @@ class WrittenFolder:
         listed = self._listed
         # A file that neither the release nor the volume has was deleted by a container. No rollback brings it back.
         unfound = set() if listed.is_loaded else listed.files.keys() - set(map(key_of, self.before))
-        files = {
-            key: listed.files[key]._replace(is_written=True) for key in unfound if listed.files[key].digest != FOLDER
-        }
-        files |= {key_of(path): record for path, record in records.items() if path not in self._failed}
+        files = {key: listed.files[key]._replace(is_written=listed.files[key].digest != FOLDER) for key in unfound}
+        files |= {key_of(path): placed(path, record) for path, record in records.items() if path not in self._failed}
         files |= {key_of(path): self.before[path] for path in self._failed & self.before.keys()}
         listed.files = files
         listed.pending = {}
