@@ -4913,20 +4913,27 @@ Global___FolderUpload: _TypeAlias = FolderUpload  # noqa: Y015
 
 @_typing.final
 class KeptFolder(_message.Message):
-    """The files that a folder had when its stack was removed. It is stored as the data of a config."""
+    """Files of a folder that outlast its services. It is stored as the data of a config."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     MOUNT_FIELD_NUMBER: _builtins.int
     PARTS_FIELD_NUMBER: _builtins.int
     SOLE_CHECKOUT_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     sole_checkout: _builtins.str
     """the `folder` of the stack, if it never had another"""
+    path: _builtins.bytes
     @_builtins.property
     def mount(self) -> _types_pb2.Mount: ...
     @_builtins.property
     def parts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the names of configs, in order"""
+
+    @_builtins.property
+    def copies(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ConfigReference]:
+        """Set for a read-only folder: its archive, or else its ignored files; and its path in the project."""
 
     def __init__(
         self,
@@ -4934,10 +4941,12 @@ class KeptFolder(_message.Message):
         mount: _types_pb2.Mount | None = ...,
         parts: _abc.Iterable[_builtins.str] | None = ...,
         sole_checkout: _builtins.str = ...,
+        copies: _abc.Iterable[_types_pb2.ConfigReference] | None = ...,
+        path: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount", "parts", b"parts", "sole_checkout", b"sole_checkout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies", b"copies", "mount", b"mount", "parts", b"parts", "path", b"path", "sole_checkout", b"sole_checkout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

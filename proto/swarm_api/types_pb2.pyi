@@ -1306,6 +1306,7 @@ class Checkout(_message.Message):
     LEFT_OUT_FIELD_NUMBER: _builtins.int
     IS_EDIT_FIELD_NUMBER: _builtins.int
     IS_SOLE_FIELD_NUMBER: _builtins.int
+    PREDECESSOR_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
     has_git: _builtins.bool
@@ -1314,6 +1315,8 @@ class Checkout(_message.Message):
     """it is an edit of the deployed file, which deletes nothing"""
     is_sole: _builtins.bool
     """set by the manager: the stack was never deployed from another folder"""
+    predecessor: _builtins.str
+    """Set by the manager for a written folder, and stands for the release before. So only a rollback repeats a digest."""
     @_builtins.property
     def ignore_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.IgnoreFile]:
         """of two for one folder, the later one wins"""
@@ -1330,10 +1333,11 @@ class Checkout(_message.Message):
         left_out: _abc.Iterable[Global___Checkout.LeftOut] | None = ...,
         is_edit: _builtins.bool = ...,
         is_sole: _builtins.bool = ...,
+        predecessor: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

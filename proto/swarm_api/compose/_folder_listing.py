@@ -1,7 +1,8 @@
 """Lists a mounted path of the project with what git knows of it, and leaves out what cannot go into an archive.
 
 Files that belong together are left out together. Such a *piece* is an ignored folder, or else the outermost file or
-folder in which git tracks nothing. Tracked files are in no piece: they are sent, or the folder is not.
+folder in which git tracks nothing. A database has its journals with it. Tracked files are in no piece: they are sent,
+or the folder is not.
 """
 
 import os
@@ -14,7 +15,17 @@ from pathlib import Path
 from swarm_api.compose._repository import Repository
 from swarm_api.compose.file_source import DiskFiles, FileSource
 from swarm_api.spec._ignore_rules import IgnoreRules, parents_of
-from swarm_api.spec._sent_files import BYTECODE_FOLDER, GIT_FOLDER, IGNORED, TRACKED, UNTRACKED, Entry, is_of_git
+from swarm_api.spec._sent_files import (
+    BYTECODE_FOLDER,
+    GIT_FOLDER,
+    IGNORED,
+    JOURNAL_ENDINGS,
+    TRACKED,
+    UNTRACKED,
+    Entry,
+    database_of,
+    is_of_git,
+)
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES
 from swarm_api.types_pb2 import Checkout, FileArchive, GitState
 
@@ -137,9 +148,27 @@ class FolderListing:
         """Return the listing as a request has it."""
         listing = FileArchive(entries=self.entries().values(), checkout=self._checkout)
         for path, piece in sorted(self._pieces.items()):
-            if piece.obstacle:
-                listing.checkout.left_out.add(path=os.fsencode(path), reason=piece.obstacle, is_data=path != GIT_FOLDER)
+            if not piece.obstacle:
+                continue
+            is_installed = bool(path) and self._is_installed_here(path)
+            reason = "is installed for this computer" if is_installed else piece.obstacle
+            journals = (path + ending for ending in JOURNAL_ENDINGS if path + ending in piece.entries)
+            for left_out in (path, *journals):
+                is_data = path != GIT_FOLDER and not is_installed
+                listing.checkout.left_out.add(path=os.fsencode(left_out), reason=reason, is_data=is_data)
         return listing
+
+    def _is_installed_here(self, folder: str) -> bool:
+        """Say whether a subfolder of this one links to a program of this computer, as in a virtual environment."""
+        if self._disk is None:
+            return False
+        with suppress(OSError):
+            for file in (self._source / folder).glob("*/*"):
+                target = Path(self._disk.link_target(file))
+                leads_out = target.is_absolute() and not target.is_relative_to(self._source)
+                if leads_out and self._files.is_file(file) and self._files.mode(file) & 0o111:
+                    return True
+        return False
 
     def _ask_git(self, project: Path) -> _GitStates | None:
         start = project if self._source.is_relative_to(project) else self._source
@@ -190,12 +219,13 @@ class FolderListing:
         if not (entry.link_target or self._files.is_file(file)):
             self._checkout.left_out.add(path=os.fsencode(path), reason="is a socket, a pipe or a device")
             return
-        piece = self._tracked if entry.git == TRACKED else self._piece_for(path, entry.git, may_begin=True)
+        main_file = database_of(path, lambda other: self._files.is_file(self._source / other)) or path
+        piece = self._tracked if entry.git == TRACKED else self._piece_for(main_file, entry.git, may_begin=True)
         self._add(piece, path, entry)
         if self._files.is_file(file):
             if self._disk and not self._disk.is_readable(file):
                 piece.obstacle = "cannot be read"
-        elif piece.is_ignored and piece.path not in ("", path) and self._files.exists(file):
+        elif piece.is_ignored and piece.path not in ("", main_file) and self._files.exists(file):
             piece.obstacle = "has a link to a folder"  # a tool has installed it for this machine, as with a .venv
 
     def _file_entry(self, path: str) -> Entry:
