@@ -4,16 +4,20 @@ Each new part is a commit of its own, so other writes pass between them, and the
 An interrupted deploy continues with the parts that are missing.
 """
 
+from collections.abc import Iterable
 from functools import partial
 
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, KeptFolder
+from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG
+from swarm_api.objects_pb2 import Config
 from swarm_api.spec.archives import is_part
 from swarm_api.specs_pb2 import ConfigSpec
 
 from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.writes import Decide, rehearse, write
-from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.core.project_files.deployed_folders import record_of
+from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
@@ -41,3 +45,16 @@ def _create(part: ConfigSpec, snapshot: Snapshot, changes: ChangeSetBuilder) -> 
     if snapshot.named(CONFIG, part.annotations.name) is None:
         changes.create(new_data_object(snapshot, part))
     return DeployStackResponse()
+
+
+def keep_folders(view: View, changes: ChangeSetBuilder, stack: str, folders: Iterable[KeptFolder]) -> list[Config]:
+    """Store the records of these folders that are missing, and return all."""
+    records = []
+    for spec in (record_of(stack, folder) for folder in folders):
+        record = view.named(CONFIG, spec.annotations.name)
+        if record is None:
+            record = Config(id=new_id(), spec=spec)
+            changes.followers.add(record.id)
+            changes.create(record)
+        records.append(record)
+    return records

@@ -27,7 +27,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
-from swarm_manager.control.data_objects import new_data_object
+from swarm_manager.control.archive_parts import keep_folders
 from swarm_manager.control.follow_checks import take_down
 from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
@@ -41,7 +41,6 @@ from swarm_manager.core.project_files.deployed_folders import (
     config_names,
     folders_to_keep,
     kept_folders,
-    record_of,
     stack_configs,
 )
 from swarm_manager.core.state.members import members_of
@@ -161,14 +160,11 @@ def _keep_files(
     earlier = kept_folders(stack_configs(view, stack)).values()
     if request.remove_volumes:
         return config_names(stack, earlier if request.services else ()), []
-    folders = list(folders_to_keep(view, stack, services))
-    told = []
-    for folder in (folder for folder in folders if not view.named(CONFIG, record_of(stack, folder).annotations.name)):
-        record = new_data_object(view, record_of(stack, folder))
-        changes.followers.add(record.id)
-        changes.create(record)
-        told.append(_kept(record, f"has the files of {folder.mount.target} until 'down --volumes'"))
-    return config_names(stack, [*earlier, *folders]), told
+    staying = (service for service in members_of(view, SERVICE, stack) if name_of(service) not in services)
+    folders = folders_to_keep(view, stack, staying).values()
+    records = zip(keep_folders(view, changes, stack, folders), folders, strict=True)
+    told = [_kept(record, f"has files of {folder.mount.target} until 'down --volumes'") for record, folder in records]
+    return config_names(stack, folders), told
 
 
 def _remove_kept_files(view: View, changes: ChangeSetBuilder, stack: str) -> Iterator[StackChange]:

@@ -47,7 +47,7 @@ from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control import follow_checks, permitted, stack_history
-from swarm_manager.control.archive_parts import store_parts
+from swarm_manager.control.archive_parts import keep_folders, store_parts
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import held_updates
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
@@ -86,7 +86,7 @@ from swarm_manager.core.orchestrate.missing_images import hold_for_missing_image
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED
-from swarm_manager.core.project_files.deployed_folders import still_kept
+from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.members import members_of
@@ -297,13 +297,21 @@ class Deployment:
         elif stack != known:
             stack.ClearField("deployed_version")
             changes.update(stack)
-        needed = stack_history.parts_of(stack.history) | still_kept(self._txn, request.name)
+        needed = stack_history.parts_of(stack.history) | self._keep_folders()
         for part in unused_parts(self._before, self._txn, request.name, needed):
             changes.followers.add(part.id)
             changes.delete(part)
         # The audit log names only the first objects of a large change.
         changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
         return stack.id
+
+    def _keep_folders(self) -> set[str]:
+        """Record the files that have to outlast their services, and return the names of their configs."""
+        stack = self._request.name
+        unmounted = folders_to_keep(self._before, stack, members_of(self._txn, SERVICE, stack))
+        folders = list(filter(None, (unmounted | self._mounts.files.new_records).values()))
+        keep_folders(self._txn, self._changes, stack, folders)
+        return config_names(stack, folders)
 
     def _tries_again(self) -> bool:
         """Say whether a follow's attempt replaces tasks without changing a spec."""

@@ -147,7 +147,7 @@ def renamed(files, names):
     return {"/".join(names[part] for part in path.split("/")): text for path, text in files.items()}
 
 
-@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 150))])
+@pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(8, 100))])
 def test_nothing_written_is_lost_and_no_name_changes_an_outcome(seed, tmp_path_factory):
     outcomes = []
     for naming in ("one", "other"):

@@ -1,6 +1,7 @@
 """The rule of docs/reference/project-files.md, from a checkout to the files that a container has."""
 
 import os
+import sys
 from contextlib import closing
 
 import pytest
@@ -253,3 +254,85 @@ def test_an_older_client_undoes_nothing(world, written, release):
     deploy_as_then()
     world.cluster.run(120)
     assert world.files() == {"sub/code": "v2", "blank": "", "acl": "closed", **written}
+
+
+def test_the_files_of_an_earlier_release_are_not_a_rollback(world):
+    clone = world.checkout("clone", {"site/code": "v1"}, ["acl"], "./site:/app")
+    world.up(clone)
+    world.write({"log": "line"})
+    world.up(world.checkout("laptop", {"site/code": "v1", "site/acl": "closed"}, ["acl"], "./site:/app"))
+    world.down()
+    world.up(clone)
+    assert world.files()["acl"] == "closed"
+
+
+@written_or_not
+def test_a_file_that_was_only_taken_out_of_git_stays(world, written):
+    world.up(world.checkout("laptop", {"code": "v1", "acl": "closed"}, []))
+    world.write(written)
+    world.up(world.checkout("clone", {"code": "v1"}, ["acl"]))
+    assert world.files()["acl"] == "closed"
+
+
+def test_what_another_checkouts_ignored_folder_replaces_is_named_and_comes_back(world):
+    world.up(world.checkout("laptop", {"media/photo": "a"}, ["media"]))
+    assert "/app/media/photo" in world.up(world.checkout("colleague", {"media/test": "b"}, ["media"])).warnings[0]
+    world.write({"media/upload": "c"})
+    world.rollback()
+    assert world.files().keys() >= {"media/photo", "media/upload"}
+
+
+def test_a_failed_release_undoes_its_overwrite(world):
+    laptop = world.checkout("laptop", {"conf": "open"}, [])
+    world.up(laptop)
+    world.write({"conf": "closed"})
+    world.up(laptop.edit({"conf": BROKEN}), overwrite_files=["/app/conf"])
+    assert world.files() == {"conf": "closed"}
+
+
+def test_a_rollback_leaves_what_was_written_after_an_overwrite(world):
+    laptop = world.checkout("laptop", {"db": f"{DATABASE}first"}, ["db"])
+    world.up(laptop)
+    world.up(laptop.edit({"db": f"{DATABASE}mine"}), overwrite_files=["/app/db"])
+    world.write({"db-wal": "rows"})
+    world.rollback()
+    assert world.files() == {"db": f"{DATABASE}mine", "db-wal": "rows"}
+
+
+def test_a_large_database_is_uploaded_with_its_journal_and_an_environment_is_not(world):
+    laptop = world.checkout("laptop", {"db": DATABASE, "db-wal": "rows", "env/bin/tool": ""}, ["db*", "env"])
+    make_large(laptop.folder / "db")
+    make_large(laptop.folder / "env/library")
+    (laptop.folder / "env/bin/python").symlink_to(sys.executable)
+    (sent,) = convert(world.project(laptop), "shop", can_upload=True).request.sent_folders
+    assert {one.path: one.is_data for one in sent.listing.checkout.left_out} == {
+        b"db": True,
+        b"db-wal": True,
+        b"env": False,
+    }
+
+
+def test_moved_files_outlast_a_pruned_service(world):
+    laptop = world.checkout("laptop", {"data/paper": "thesis"}, ["data"], "./data:/app")
+    world.up(laptop)
+    laptop.compose({"other": {}})
+    world.up(laptop, prune=True)
+    world.up(world.checkout("clone", {}, ["data"], "./data:/app"))
+    assert world.files() == {"paper": "thesis"}
+
+
+@pytest.mark.parametrize("others", [1, 60])
+@pytest.mark.parametrize("client", ["0.5", "0.6"])
+def test_ignored_read_only_files_outlast_a_down_and_an_older_client(world, others, client):
+    tracked = {f"conf/{number}": "a" for number in range(others)}
+    world.up(world.checkout("laptop", tracked | {"conf/acl": "closed"}, ["acl"], "./conf:/c:ro"))
+    request = convert(world.project(world.checkout("clone", tracked, ["acl"], "./conf:/c:ro")), "shop").request
+    if client == "0.5":
+        request.ClearField("sent_folders")
+    for _ in range(3):
+        world.client.stacks.deploy(request)
+        files = world.cluster.service("shop_web").spec.task.container.configs
+        assert any(b"closed" in world.cluster.snapshot.configs[file.config_id].spec.data for file in files)
+        world.down()
+    world.down(as_project=True, remove_volumes=True)
+    assert not world.cluster.snapshot.configs

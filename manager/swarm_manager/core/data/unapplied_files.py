@@ -8,9 +8,7 @@ from swarm_api.text._file_names import listed
 
 from swarm_manager.core.state.snapshot import View
 
-HOW_TO_APPLY = (
-    "deploy with --overwrite-files to replace the cluster's version of them all, or with --overwrite-files=PATH for one"
-)
+HOW_TO_APPLY = "deploy with --overwrite-files=PATH for each file whose version in the cluster is to be set aside"
 
 
 def files_not_applied(view: View, service: Service) -> list[str]:

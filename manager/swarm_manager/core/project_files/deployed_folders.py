@@ -1,12 +1,13 @@
 """The files that the cluster has for the writable folders of a stack, also after `down`.
 
-Until a container writes there, a folder's files are only in the parts of its archive. So `down` keeps these parts,
-unless git tracks all files, and adds a config with a `KeptFolder` that names them. The next deploy of the folder takes
-them over, and `down --volumes` deletes them.
+Until a container writes there, a folder's files are only in the parts of its archive. So these parts outlast the last
+service that mounts them, unless git tracks all files, and a config with a `KeptFolder` names them. The next deploy of
+the folder takes them over, and `down --volumes` deletes them. `read_only.py` has such records too.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
+from hashlib import sha256
 
 from google.protobuf.message import DecodeError
 from swarm_api.control_pb2 import KeptFolder
@@ -14,7 +15,7 @@ from swarm_api.kinds import CONFIG, SERVICE, STACK, name_of
 from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec._sent_files import GIT_FOLDER, TRACKED, SentFiles, is_within
 from swarm_api.spec.archives import archives_of, is_part, new_part, references_to
-from swarm_api.spec.project_folders import filled_mounts, folder_of_mount, path_digest
+from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec
 
 from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
@@ -48,7 +49,7 @@ def mounted_folders(services: Iterable[Service]) -> dict[str, KeptFolder]:
 
 
 def kept_folders(configs: Configs) -> dict[str, KeptFolder]:
-    """Return the folders that `down` has kept."""
+    """Return the folders that have a record."""
     records = []
     for spec in (spec for spec in configs.values() if is_part(spec) and _RECORD_LABEL in spec.annotations.labels):
         with suppress(DecodeError):
@@ -58,8 +59,8 @@ def kept_folders(configs: Configs) -> dict[str, KeptFolder]:
 
 def record_of(stack: str, folder: KeptFolder) -> ConfigSpec:
     """Return the config that keeps a folder."""
-    name = f"kept-{path_digest(stack + folder_of_mount(folder.mount))}"
-    record = new_part(stack, name, folder.SerializeToString(deterministic=True))
+    data = folder.SerializeToString(deterministic=True)
+    record = new_part(stack, f"kept-{sha256(stack.encode() + data).hexdigest()[:12]}", data)
     record.annotations.labels[_RECORD_LABEL] = "true"
     return record
 
@@ -69,24 +70,19 @@ def config_names(stack: str, folders: Iterable[KeptFolder]) -> set[str]:
     return {name for folder in folders for name in (record_of(stack, folder).annotations.name, *folder.parts)}
 
 
-def still_kept(view: View, stack: str) -> set[str]:
-    """Name the configs of the kept folders that no service mounts again."""
-    kept = kept_folders(stack_configs(view, stack))
-    services = (service for service in members_of(view, SERVICE, stack) if not service.spec.task.one_off)
-    mounted = {folder_of_mount(mount) for service in services for mount in service.spec.task.container.mounts}
-    return config_names(stack, (folder for name, folder in kept.items() if name not in mounted))
-
-
-def folders_to_keep(view: View, stack: str, removed: Collection[str]) -> Iterator[KeptFolder]:
-    """Yield the folders that go with the services of these names, and have files that may be nowhere else."""
+def folders_to_keep(view: View, stack: str, staying: Iterable[Service]) -> dict[str, KeptFolder]:
+    """Return the folders that none of these services mounts, and that have files which may be nowhere else."""
     if not knows_checkouts(view):
-        return
-    services, configs = members_of(view, SERVICE, stack), stack_configs(view, stack)
-    staying = mounted_folders(service for service in services if name_of(service) not in removed)
+        return {}
+    lasting = (service for service in staying if not service.spec.task.one_off)
+    mounted = {folder_of_mount(mount) for service in lasting for mount in service.spec.task.container.mounts}
+    configs = stack_configs(view, stack)
+    kept = {name: folder for name, folder in kept_folders(configs).items() if name not in mounted}
     known = view.named(STACK, stack) or Stack()
-    for name, folder in mounted_folders(services).items():
-        if name in staying or has_volume(view, name) or (files := files_of(folder, configs)) is None:
+    for name, folder in mounted_folders(members_of(view, SERVICE, stack)).items():
+        if name in mounted or has_volume(view, name) or (files := files_of(folder, configs)) is None:
             continue
         if any(files.entries[path].git != TRACKED and not is_within(path, [GIT_FOLDER]) for path in files.files):
             folder.sole_checkout = "" if known.earlier_folders else known.folder
-            yield folder
+            kept[name] = folder
+    return kept

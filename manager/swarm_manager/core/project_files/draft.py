@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cache
 from itertools import product
 
-from swarm_api.control_pb2 import DeployStackRequest, FolderMount, SentFolder
+from swarm_api.control_pb2 import DeployStackRequest, FolderMount, KeptFolder, SentFolder
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import ALL_NAMED, SentFiles
@@ -52,9 +52,11 @@ class Draft:
         self.sent_configs = {spec.annotations.name: spec for spec in request.configs}
         self.stored_configs = stack_configs(view, request.name)
         self.mounted = mounted_folders(members_of(view, SERVICE, request.name))
-        self.deployed = kept_folders(self.stored_configs) | self.mounted
+        self.records = kept_folders(self.stored_configs)
+        self.deployed = {name: record for name, record in self.records.items() if not record.copies} | self.mounted
         self.deployed_files = cache(self._read_deployed)
         self.new_parts: dict[str, ConfigSpec] = {}
+        self.new_records: dict[str, KeptFolder | None] = {}  #: of read-only folders; None ends one
         self.written: list[WrittenRelease] = []
         self.uploads: list[tuple[SentFolder, bool]] = []  #: each with whether all of the folder is wanted
         self.unused_paths = set(request.overwrite_files)
@@ -69,8 +71,8 @@ class Draft:
 
     def is_sole_checkout(self, folder: str) -> bool:
         """Say whether all earlier files of the folder are known to have come from the deploying checkout."""
-        if folder in self.deployed and folder not in self.mounted:
-            return self.deployed[folder].sole_checkout == self.request.folder != ""
+        if folder in self.records and folder not in self.mounted:
+            return self.records[folder].sole_checkout == self.request.folder != ""
         stack = self.view.named(STACK, self.request.name)
         return stack is not None and stack.folder == self.request.folder and not stack.earlier_folders
 

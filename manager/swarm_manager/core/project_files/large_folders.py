@@ -5,14 +5,15 @@ The request binds the path, as release 0.5 does, and offers mounts with the file
 
 import os
 import posixpath
+from collections.abc import Iterable
 
 from swarm_api.control_pb2 import FolderMount, SentFolder
 from swarm_api.naming import STACK_LABEL
-from swarm_api.spec._sent_files import IGNORED, TRACKED, SentFiles, is_within
+from swarm_api.spec._sent_files import ALL_NAMED, GIT_FOLDER, IGNORED, TRACKED, SentFiles, is_within
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.project_folders import folder_of_mount, is_volume_for, path_digest
 from swarm_api.text._file_names import shown_path
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import Checkout, Mount
 
 from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.mounts.findings import Survey
@@ -20,6 +21,8 @@ from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
 from swarm_manager.core.project_files.draft import Draft, FilesError, mount_at
 from swarm_manager.core.project_files.stored_files import copies_at
 from swarm_manager.core.project_files.uploads import unclaimed_upload
+
+_HOW_TO_SEND = "Build such files into the image if they change with releases; 'swarm-cli cp -a' adds single ones."
 
 
 def decide_large_folders(draft: Draft, survey: Survey) -> None:
@@ -77,6 +80,7 @@ class _LargeFolder:
         if self._stays_on_nodes():
             draft.findings.warnings.append(_node_path_warning(self._folder))
             return
+        self._warn_of(item for item in self._listed.facts.left_out if item.reason and not item.is_data)
         is_whole = self._is_writable and self._is_one_piece()
         is_first = self._is_writable and not self._has_volume and self._deployed is None
         if self._has_outgrown_deploys():
@@ -91,7 +95,9 @@ class _LargeFolder:
             if is_whole:
                 draft.forget_deployed(self._folder.name)
         else:
-            self._warn_of_data(is_whole=is_whole)
+            items = [Checkout.LeftOut(reason=self._data[0].reason)] if is_whole else self._data
+            self._refuse_overwrite(items)
+            self._warn_of(items)
 
     def _stays_on_nodes(self) -> bool:
         draft, request = self._draft, self._draft.request
@@ -146,11 +152,22 @@ class _LargeFolder:
             elif bind is not None:
                 bind.CopyFrom(empty)
 
-    def _warn_of_data(self, *, is_whole: bool) -> None:
+    def _warn_of(self, items: Iterable[Checkout.LeftOut]) -> None:
         root, target = self._folder.node_path, self._offers[0].mount.target
-        for item in self._data[:1] if is_whole else self._data:
-            path = os.fsdecode(item.path)
-            self._draft.findings.warnings.append(
-                f"{shown_path(root, path)} {item.reason}, so {shown_path(target, '' if is_whole else path)} stays as "
-                "the cluster has it."
-            )
+        for item in items:
+            if (path := os.fsdecode(item.path)) != GIT_FOLDER:
+                remedy = f" {_HOW_TO_SEND}" if item.is_data or not path else ""
+                self._draft.findings.warnings.append(
+                    f"{shown_path(root, path)} {item.reason}, so {shown_path(target, path)} stays as the cluster has "
+                    f"it, without any change of yours.{remedy}"
+                )
+
+    def _refuse_overwrite(self, items: Iterable[Checkout.LeftOut]) -> None:
+        left_out = {os.fsdecode(item.path) for item in items}
+        for path in self._draft.take_overwrites(place.target for place in self._places):
+            is_tracked = path in self._listed.entries and self._listed.entries[path].git == TRACKED
+            if path != ALL_NAMED and is_within(path, left_out) and not is_tracked:
+                raise FilesError(
+                    f"{shown_path(self._folder.node_path, path)} is not sent, so it cannot overwrite anything. "
+                    f"{_HOW_TO_SEND}"
+                )

@@ -47,6 +47,7 @@ class NextFiles:
     is_new: bool = True  #: otherwise the deployed release will do, and nothing restarts
     changed: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
+    removed_untracked: list[str] = field(default_factory=list)  #: those of them that git cannot bring back
     kept: list[str] = field(default_factory=list)  #: the checkout lacks them
     not_applied: list[str] = field(default_factory=list)
 
@@ -94,11 +95,13 @@ class _Successor:
         for path in sorted(entries):
             self._settle(path)
         differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
+        removed = self._files_among(path for path in differing if path not in entries)
         return NextFiles(
             SentFiles(entries, self._sent.checkout),
             is_new=bool(differing),
             changed=self._files_among(path for path in differing if path in entries),
-            removed=self._files_among(path for path in differing if path not in entries),
+            removed=removed,
+            removed_untracked=[path for path in removed if self._is_only_here(path)],
             kept=self._files_among(filter(entries.__contains__, kept)),
             not_applied=self._files_among(held),
         )
@@ -132,6 +135,10 @@ class _Successor:
         if path in self._sent.entries:
             return self._sent.entries[path].git
         old = self._old[path]
+        # After `git rm --cached` and a new pattern, other checkouts lack a file that its user has not deleted.
+        may_have_left_git = old.git == TRACKED and not self._sent.facts.is_sole
+        if may_have_left_git and self._sent.state_of_missing(path, UNTRACKED) == IGNORED:
+            return TRACKED if self._deployed.state_of_missing(path, UNTRACKED) == IGNORED else IGNORED
         is_ignored = self._sent.state_of_missing(path, old.git, is_folder=old.is_folder) == IGNORED
         return IGNORED if is_ignored else old.git
 
@@ -204,6 +211,10 @@ class _Successor:
         if is_of_0_5 and new.link_target:
             return old.data != new.data
         return _content(old) != _content(new) or {old.git, new.git} == {TRACKED, IGNORED}
+
+    def _is_only_here(self, path: str) -> bool:
+        state = self._state(path)
+        return state == IGNORED or (state == UNTRACKED and self._terms.is_writable)
 
     def _files_among(self, paths: Iterable[str]) -> list[str]:
         return [

@@ -1,14 +1,21 @@
-"""Lets the read-only copies of a folder keep the ignored files that another checkout has sent."""
+"""Lets the read-only copies of a folder keep the ignored files that another checkout has sent.
+
+A folder with both tracked and ignored files looks complete in a clone. So a `KeptFolder` records the ignored ones,
+which then outlast a `down`, a renamed service, and a client that does not say what git ignores.
+"""
 
 import os
 import posixpath
+from collections.abc import Container, Iterator
 
-from swarm_api.control_pb2 import SentFolder
-from swarm_api.spec._sent_files import IGNORED, UNTRACKED
+from swarm_api.control_pb2 import KeptFolder, SentFolder
+from swarm_api.kinds import SERVICE, STACK
+from swarm_api.spec._sent_files import IGNORED, UNTRACKED, SentFiles, is_of_git
 from swarm_api.spec.archives import references_to
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.types_pb2 import ConfigReference, FileArchive
+from swarm_api.text._file_names import shown_path
+from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
 
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, mount_at
@@ -20,15 +27,58 @@ from swarm_manager.core.project_files.stored_files import (
     read_files,
     with_listing,
 )
+from swarm_manager.core.state.objects import copy_of
 
 
-def release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
-    """Give one service its next copies of the folder. Raises FilesError."""
+def release_read_only_folders(draft: Draft, writable: Container[str]) -> None:
+    """Give the services their next copies of all other folders. Raises FilesError."""
+    for folder in draft.request.sent_folders or _recorded_folders(draft):
+        for place in () if folder.name in writable else draft.places_of(folder):
+            _release_copies(draft, folder, place)
+
+
+def _recorded_folders(draft: Draft) -> Iterator[SentFolder]:
+    """Describe the folders with a record, for a client before 0.6."""
+    for name, record in ((name, record) for name, record in draft.records.items() if record.copies):
+        folder, target = SentFolder(name=name), record.mount.target
+        folder.listing.checkout.path = record.path
+        services = (service for service, container in draft.containers.items() if _copies_of(container, folder, target))
+        folder.places.extend(Place(service=service, target=target) for service in services)
+        yield folder
+
+
+def _recorded_copies(draft: Draft, folder: SentFolder, target: str) -> list[ConfigReference]:
+    record = copy_of(draft.records.get(folder.name, KeptFolder()))
+    for file in record.copies:
+        file.target.name = shown_path(target, inner_path(file.target.name, record.mount.target))
+    return list(record.copies)
+
+
+def _record(draft: Draft, folder: SentFolder, place: Place, files: SentFiles) -> None:
+    had_record = bool(_recorded_copies(draft, folder, place.target))
+    ignored = {path for path in files.files if files.entries[path].git == IGNORED and not is_of_git(path)}
+    if not ignored or len(ignored) == len(files.files):
+        if had_record:
+            draft.new_records.setdefault(folder.name, None)
+        return
+    record = draft.new_records[folder.name] = KeptFolder(path=folder.listing.checkout.path)
+    record.mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, source=folder.name, target=place.target))
+    for file in _copies_of(draft.containers[place.service], folder, place.target):
+        if file.archive_part or inner_path(file.target.name, place.target) in ignored:
+            record.copies.append(file)
+            record.parts.append(file.config_name)
+    is_first = not had_record and draft.view.named(STACK, draft.request.name) is None
+    record.sole_checkout = draft.request.folder if is_first or files.facts.is_sole else ""
+
+
+def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     container, target = draft.containers[place.service], place.target
     mount = mount_at(container, target)
     if place.is_nested or (mount is not None and mount.source != folder.name):
         return
     old = _copies_of(draft.latest.get(place.service, ContainerSpec()), folder, target)
+    if not old or draft.view.named(SERVICE, place.service) is None:
+        old = _recorded_copies(draft, folder, target)
     new = _copies_of(container, folder, target)
     release = _next_copies(draft, folder, target, old, new)
     if release is None:
@@ -45,6 +95,7 @@ def release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     else:
         kept = (file for file in old if inner_path(file.target.name, target) in release.kept)
         container.configs.extend(ConfigReference(config_name=file.config_name, target=file.target) for file in kept)
+    _record(draft, folder, place, release.files)
     sentences.tell_changes(draft.findings, release, target, is_written=False)
 
 
@@ -55,6 +106,10 @@ def _next_copies(
     deployed = read_files(old, target, draft.stored_configs)
     if deployed is not None and deployed.facts.path not in (b"", folder.listing.checkout.path):
         deployed = None  # the service mounts another folder there now
+    if deployed is not None and not _is_archive(old):  # a single file's config does not say what git knew of it
+        ignored = {inner_path(file.target.name, target) for file in _recorded_copies(draft, folder, target)}
+        for path in ignored.intersection(deployed.files):
+            deployed.entries[path].git = IGNORED
     files = read_files(new, target, draft.sent_configs)
     if deployed is not None and not new:
         files = empty_checkout(deployed, FileArchive())

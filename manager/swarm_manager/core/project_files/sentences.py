@@ -26,6 +26,11 @@ def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_writ
         findings.reminders.append(f"Files that are new or changed: {names(target, release.changed)}.")
     if release.removed and not is_written:
         findings.reminders.append(f"Files that are removed: {names(target, release.removed)}.")
+    if release.removed_untracked and not (is_written or release.files.facts.is_sole):
+        findings.warnings.append(
+            f"This checkout lacks {names(target, release.removed_untracked)}, so the deploy removes them. If they are "
+            "the data of another checkout, 'swarm-cli rollback' brings them back."
+        )
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
         findings.notes.append(kept(target, lacking))
     if release.not_applied:

@@ -14,7 +14,7 @@ from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.project_files.draft import Draft, FilesError
 from swarm_manager.core.project_files.earlier_clients import keep_features_of_0_5
 from swarm_manager.core.project_files.large_folders import decide_large_folders
-from swarm_manager.core.project_files.read_only import release_copies
+from swarm_manager.core.project_files.read_only import release_read_only_folders
 from swarm_manager.core.project_files.writable import release_writable_folders
 
 M = TypeVar("M", bound=Message)
@@ -29,9 +29,7 @@ def release_files(draft: Draft, survey: Survey) -> None:
         keep_features_of_0_5(draft)
     decide_large_folders(draft, survey)
     writable = release_writable_folders(draft)
-    for folder in (folder for folder in request.sent_folders if folder.name not in writable):
-        for place in draft.places_of(folder):
-            release_copies(draft, folder, place)
+    release_read_only_folders(draft, writable)
     if unused := sorted(draft.unused_paths - {ALL_NAMED}):
         raise FilesError(
             f"{unused[0]} cannot be overwritten, because this deploy sends no files there; name a path that a "
@@ -43,7 +41,7 @@ def release_files(draft: Draft, survey: Survey) -> None:
 
 def keep_order(draft: Draft, request: DeployStackRequest) -> None:
     """Give the same mounts and files their deployed order, because another order would restart the service."""
-    if not (draft.request.sent_folders or draft.request.folder_mounts):
+    if not (draft.request.sent_folders or draft.request.folder_mounts or draft.new_records):
         return
     for spec in request.services:
         if (service := draft.view.named(SERVICE, spec.annotations.name)) is not None:

@@ -7,7 +7,7 @@ from swarm_api.control_pb2 import FolderMount, SentFolder
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles, is_within
 from swarm_api.spec.archives import archives_of, references_to
-from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.spec.project_folders import folder_of_mount, path_digest
 from swarm_api.text._file_names import shown_path
 
 from swarm_manager.core.data.project_folders import has_volume, volume_mounts
@@ -147,6 +147,9 @@ class _Folder:
 
     def _next_files(self, files: SentFiles, terms: Terms) -> NextFiles:
         sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
+        if self._is_written:
+            before = self._draft.deployed.get(self._name)
+            sent.facts.predecessor = path_digest(" ".join(before.parts) if before else str(self._draft.view.index))
         release = next_files(self._draft.deployed_files(self._name), sent, terms)
         if self._is_written and release.kept and not fits(release.files.archive()):
             return replace(release, files=sent)  # the volume has the others, and keeps them
