@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 import pytest
 from swarm_api.client.errors import ClientError
 
+from tests.sampling import sampled
 from tests.unit.project_folders.world import DATABASE, World, files_in
 
 pytestmark = pytest.mark.long
@@ -147,7 +148,9 @@ def renamed(files, names):
     return {"/".join(names[part] for part in path.split("/")): text for path, text in files.items()}
 
 
-@pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(8, 100))])
+@pytest.mark.parametrize(
+    "seed", [*sampled(range(8), short=2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(8, 100))]
+)
 def test_nothing_written_is_lost_and_no_name_changes_an_outcome(seed, tmp_path_factory):
     outcomes = []
     for naming in ("one", "other"):

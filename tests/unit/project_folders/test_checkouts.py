@@ -153,6 +153,16 @@ def test_owners_are_set_once(world, written):
     assert {(world.folder() / path).stat().st_uid for path in ("", "old", "clone", "clone/new")} == {1000}
 
 
+@needs_root
+def test_read_only_files_keep_their_owner_in_another_users_clone(world):
+    for name, uid in (("laptop", 1000), ("clone", 1001)):
+        checkout = world.checkout(name, {"conf/old": "a", f"conf/{name}": "b"}, [], "./conf:/c:ro")
+        for path in checkout.folder.glob("conf/*"):
+            os.chown(path, uid, uid)
+        world.up(checkout)
+    assert {file.target.uid for file in world.cluster.service("shop_web").spec.task.container.configs} == {"1000"}
+
+
 def test_times_and_links_arrive_and_a_time_is_no_change(world):
     laptop = world.checkout("laptop", {"page": "a"}, [])
     os.utime(laptop.folder / "page", (1580000000, 1580000000))

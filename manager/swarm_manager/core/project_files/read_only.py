@@ -93,6 +93,9 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
             container.configs.remove(file)
         container.configs.extend(references_to(parts, target))
     else:
+        for file in new:
+            if entry := release.files.entries.get(inner_path(file.target.name, target)):
+                file.target.uid, file.target.gid = str(entry.uid), str(entry.gid)
         kept = (file for file in old if inner_path(file.target.name, target) in release.kept)
         container.configs.extend(ConfigReference(config_name=file.config_name, target=file.target) for file in kept)
     _record(draft, folder, place, release.files)

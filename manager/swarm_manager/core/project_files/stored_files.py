@@ -52,7 +52,7 @@ def _single_files(references: Iterable[ConfigReference], target: str, configs: C
         data = configs[file.config_name].data
         entries[path] = Entry(path=os.fsencode(path), mode=file.target.mode, uid=uid, gid=gid, data=data)
         for folder in parents_of(path):
-            entries[folder] = Entry(path=os.fsencode(folder), is_folder=True, mode=_FOLDER_MODE)
+            entries[folder] = Entry(path=os.fsencode(folder), is_folder=True, mode=_FOLDER_MODE, uid=uid, gid=gid)
     return SentFiles(entries)
 
 
