@@ -5,7 +5,7 @@ from subprocess import CompletedProcess
 
 import pytest
 from swarm_api.client import PreconditionError
-from swarm_api.features import NEW_FEATURES
+from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -29,8 +29,11 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: A change that counts as one of `NEW_FEATURES`, and a setting that was new in the previous release.
-NEW_REQUEST = ServiceSpec(max_unavailable=1)
+#: A request with one of `NEW_FEATURES`, and a setting that was new in the previous release.
+NEW_REQUEST = DeployStackRequest(name="new", overwrite_files=["*"], dry_run=True)
+NEW_REQUEST.services.add(
+    annotations={"name": "new_web"}, task={"container": {"image": "busybox:local", "pull_policy": "PULL_POLICY_NEVER"}}
+)
 PREVIOUS_SETTING = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
@@ -45,10 +48,7 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    """This release has no new request yet, so this one joins the table of the client."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(NEW_FEATURES, "ServiceSpec.max_unavailable", "A new request")
-        cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
+    cluster.client.stacks.deploy(NEW_REQUEST)
 
 
 @pytest.fixture(scope="module")
