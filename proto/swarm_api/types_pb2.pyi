@@ -1179,7 +1179,6 @@ class FileArchive(_message.Message):
         GIT_FIELD_NUMBER: _builtins.int
         IS_KEPT_FIELD_NUMBER: _builtins.int
         DIGEST_FIELD_NUMBER: _builtins.int
-        SENDER_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         """relative; empty for the first entry, which is the file or folder itself"""
         is_folder: _builtins.bool
@@ -1198,8 +1197,6 @@ class FileArchive(_message.Message):
         """the checkout lacks it, and the manager took it from the release before"""
         digest: _builtins.str
         """in the place of `data`, in a question to a node"""
-        sender: _builtins.str
-        """set by the manager unless git tracks it: a digest of the checkout that last had it"""
         def __init__(
             self,
             *,
@@ -1214,11 +1211,10 @@ class FileArchive(_message.Message):
             git: Global___GitState.ValueType = ...,
             is_kept: _builtins.bool = ...,
             digest: _builtins.str = ...,
-            sender: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "digest", b"digest", "gid", b"gid", "git", b"git", "is_folder", b"is_folder", "is_kept", b"is_kept", "link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "path", b"path", "sender", b"sender", "uid", b"uid"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "digest", b"digest", "gid", b"gid", "git", b"git", "is_folder", b"is_folder", "is_kept", b"is_kept", "link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "path", b"path", "uid", b"uid"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

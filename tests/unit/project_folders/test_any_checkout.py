@@ -40,25 +40,22 @@ class Model:
     def __init__(self, *, has_git):
         self.has_git = has_git
         self.written = {}  # None: a container has deleted it
-        self.senders_of_data = set()
 
     def check_written(self, files):
         if self.has_git and "db" in files:
             self.written.setdefault("db", files["db"])
         assert {path: files.get(path) for path in self.written} == self.written
 
-    def check_deploy(self, sender, checkout, before, after, named):
+    def check_deploy(self, checkout, before, after, named):
         is_data_written = any(path.startswith("data/") for path in self.written)
         has_data = any(path.startswith("data/") for path in checkout)
-        if has_data:
-            self.senders_of_data.add(sender)
         for path in {*checkout, *before} - self.written.keys():
             if path in checkout:
                 assert after.get(path) == checkout[path] or (path in named and self._may_be_held(path, named)), path
             elif path.startswith("data/") and is_data_written and (self.has_git or not has_data):
                 assert after.get(path) == before[path] or not self._has_written_files(), path
             elif self.has_git and (path in CODE or (path.startswith("data/") and has_data)):
-                assert path not in after or (path not in CODE and len(self.senders_of_data) > 1), path
+                assert path not in after, path
             elif self.has_git:
                 assert after.get(path) == before[path], path
 
@@ -111,9 +108,7 @@ class Story:
         self.edit(checkout, self.code)
         self.world.up(checkout)
         named = renamed({path.removeprefix("/app/"): "" for path in self.world.not_applied()}, self.roles).keys()
-        self.model.check_deploy(
-            checkout, renamed(files_in(checkout.folder / "site"), self.roles), before, self.files(), named
-        )
+        self.model.check_deploy(renamed(files_in(checkout.folder / "site"), self.roles), before, self.files(), named)
         self.model.check_written(self.files())
         self.outcomes.append(sorted(named))
 

@@ -285,7 +285,7 @@ def test_a_file_that_was_only_taken_out_of_git_stays(world, written):
 
 
 def test_what_another_checkouts_ignored_folder_replaces_is_named_and_comes_back(world):
-    world.up(world.checkout("laptop", {"media/photo": "a", "media/test": "a"}, ["media"]))
+    world.up(world.checkout("laptop", {"media/photo": "a"}, ["media"]))
     assert "/app/media/photo" in world.up(world.checkout("colleague", {"media/test": "b"}, ["media"])).warnings[0]
     world.write({"media/upload": "c"})
     world.rollback()
@@ -346,19 +346,3 @@ def test_ignored_read_only_files_outlast_a_down_and_an_older_client(world, other
         world.down()
     world.down(as_project=True, remove_volumes=True)
     assert not world.cluster.snapshot.configs
-
-
-@written_or_not
-@pytest.mark.parametrize("ignored", [["media"], []], ids=["ignored", "untracked"])
-def test_a_checkout_removes_nothing_from_a_folder_that_it_never_had(world, written, ignored):
-    laptop, colleague = (world.checkout(name, {"code": "v1"}, ignored) for name in ("laptop", "colleague"))
-    change(laptop.folder, {"media/photo": "a", "media/old": "a"})
-    world.up(laptop)
-    world.write(written)
-    for text in ("b", "c"):
-        change(colleague.folder, {"media/test": text})
-        world.up(colleague)
-    change(laptop.folder, {"media/old": None})
-    assert "media/old" in world.files()
-    world.up(laptop)
-    assert world.files() == {"code": "v1", "media/photo": "a", "media/test": "c", **written}

@@ -11,7 +11,6 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import ALL_NAMED, SentFiles
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_STORED_BYTES, split
 from swarm_api.spec.host_paths import canonical, is_below
-from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec
 from swarm_api.types_pb2 import FileArchive, Mount
 
@@ -49,7 +48,6 @@ class Draft:
         self.latest = latest
         self.findings = findings
         self.request = copy_of(request)
-        self.sender = path_digest(request.folder)
         self.containers = {spec.annotations.name: spec.task.container for spec in self.request.services}
         self.sent_configs = {spec.annotations.name: spec for spec in request.configs}
         self.stored_configs = stack_configs(view, request.name)

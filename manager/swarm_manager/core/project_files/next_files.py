@@ -3,7 +3,6 @@
 import posixpath
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from functools import cached_property
 
 from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import (
@@ -38,7 +37,6 @@ class Terms:
     is_written: bool = False  #: a node has its volume, and decides about conflicts
     was_down: bool = False
     overwrite: Collection[str] = ()
-    sender: str = ""  #: stands for the deploying checkout
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +55,11 @@ class NextFiles:
 def next_files(deployed: SentFiles | None, sent: SentFiles, terms: Terms) -> NextFiles:
     """Decide for all paths. Neither argument is changed."""
     if deployed is None or deployed.entries[""].is_folder != sent.entries[""].is_folder:
-        return NextFiles(_with_known_facts(SentFiles({}), sent, terms.sender))
-    return _Successor(deployed, _with_known_facts(deployed, sent, terms.sender), terms).decide()
+        return NextFiles(sent)
+    return _Successor(deployed, _with_known_facts(deployed, sent), terms).decide()
 
 
-def _with_known_facts(deployed: SentFiles, sent: SentFiles, sender: str) -> SentFiles:
+def _with_known_facts(deployed: SentFiles, sent: SentFiles) -> SentFiles:
     """Return a copy, in which files keep what this checkout or its client cannot say of them."""
     entries = {path: copy_of(entry) for path, entry in sent.entries.items()}
     for path in entries.keys() & deployed.entries.keys():
@@ -69,11 +67,6 @@ def _with_known_facts(deployed: SentFiles, sent: SentFiles, sender: str) -> Sent
             entries[path].git = deployed.entries[path].git
         if not (sent.facts.path or entries[path].is_folder):
             entries[path].link_target = deployed.entries[path].link_target
-    for path, entry in entries.items():
-        if sent.facts.is_edit and path in deployed.entries:
-            entry.sender = deployed.entries[path].sender
-        elif entry.git != TRACKED:
-            entry.sender = sender
     return SentFiles(entries, sent.checkout)
 
 
@@ -126,29 +119,7 @@ class _Successor:
         if is_within(path, terms.overwrite) or (sent.facts.is_sole and not terms.is_writable):
             return False
         has_gone_whole = not sent.files and (terms.is_written or terms.was_down)
-        if sent.says_nothing_of(path, state) or (state == UNTRACKED and has_gone_whole):
-            return True
-        return self._is_of_other_checkout(path, state)
-
-    def _is_of_other_checkout(self, path: str, state: int) -> bool:
-        """Say whether another checkout has sent the file in a folder outside git, of which this one has no file."""
-        old = self._old[path]
-        if self._sent.facts.is_sole or old.is_folder or old.sender == self._terms.sender:
-            return False
-        if state == IGNORED:
-            folder = self._sent.ignored_folder(path)
-        elif state == UNTRACKED and self._deployed.facts.has_git:
-            untracked = (parent for parent in parents_of(path) if parent not in self._sent.tracked_folders)
-            folder = min(untracked, key=len, default=None)
-        else:
-            return False
-        return folder is not None and (folder, old.sender) not in self._shared_folders
-
-    @cached_property
-    def _shared_folders(self) -> set[tuple[str, str]]:
-        """The folders in which this checkout has a deployed file, each with the sender of that file."""
-        shared = (path for path in self._sent.files if path in self._old)
-        return {(folder, self._old[path].sender) for path in shared for folder in parents_of(path)}
+        return sent.says_nothing_of(path, state) or (state == UNTRACKED and has_gone_whole)
 
     def _take_old(self, path: str) -> None:
         """Keep a deployed entry with the folders around it, unless the checkout has a file in their place."""

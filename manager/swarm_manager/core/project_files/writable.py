@@ -143,12 +143,7 @@ class _Folder:
 
     def _terms(self, mounts: list[FolderMount]) -> Terms:
         overwrite = self._draft.take_overwrites(wanted.mount.target for wanted in mounts)
-        return Terms(
-            is_written=self._is_written,
-            was_down=self._name not in self._draft.mounted,
-            overwrite=overwrite,
-            sender=self._draft.sender,
-        )
+        return Terms(is_written=self._is_written, was_down=self._name not in self._draft.mounted, overwrite=overwrite)
 
     def _next_files(self, files: SentFiles, terms: Terms) -> NextFiles:
         sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
