@@ -4229,6 +4229,9 @@ class FolderOrders(_message.Message):
 
     WITHHELD_FIELD_NUMBER: _builtins.int
     OVERWRITE_FIELD_NUMBER: _builtins.int
+    IS_TAKEN_BACK_FIELD_NUMBER: _builtins.int
+    is_taken_back: _builtins.bool
+    """its own update has failed, and it must not seem to work with the earlier files"""
     @_builtins.property
     def withheld(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the folders that are to have another release's files than the task's"""
@@ -4240,10 +4243,11 @@ class FolderOrders(_message.Message):
         *,
         withheld: _abc.Iterable[_builtins.str] | None = ...,
         overwrite: Global___FileOverwrite | None = ...,
+        is_taken_back: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["overwrite", b"overwrite"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["overwrite", b"overwrite", "withheld", b"withheld"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_taken_back", b"is_taken_back", "overwrite", b"overwrite", "withheld", b"withheld"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

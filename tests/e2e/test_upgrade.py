@@ -32,7 +32,9 @@ volumes: {named: {}}
 #: A request with one of `NEW_FEATURES`, and a setting that was new in the previous release.
 NEW_REQUEST = DeployStackRequest(name="new", overwrite_files=["*"], dry_run=True)
 NEW_REQUEST.services.add(
-    annotations={"name": "new_web"}, task={"container": {"image": "busybox:local", "pull_policy": "PULL_POLICY_NEVER"}}
+    annotations={"name": "new_web"},
+    replicated={},
+    task={"container": {"image": "busybox:local", "pull_policy": "PULL_POLICY_NEVER"}},
 )
 PREVIOUS_SETTING = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
 FILES = "/named/a /relative/b /nested/c"

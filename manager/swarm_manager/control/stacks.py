@@ -81,6 +81,7 @@ from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.kept_count import within_range
 from swarm_manager.core.orchestrate.missing_images import hold_for_missing_images
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
@@ -469,7 +470,8 @@ class Deployment:
             return returned_to(service, spec, at)
         changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
         name = spec.annotations.name
-        must_reopen_files = overwrite_paths(self._mounts.files, name) and not is_job(spec)
+        gets_files = overwrite_paths(self._mounts.files, name) or runs_without_its_files(self._before, service)
+        must_reopen_files = gets_files and not is_job(spec)
         if not gets_new_tasks and (name in self._request.recreate or must_reopen_files):
             return restarted(changed, caller_name(), at)
         return changed

@@ -9,6 +9,7 @@ from swarm_api.client.errors import ClientError
 from swarm_api.compose.convert import convert
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
+from swarm_api.types_pb2 import TASK_STATE_FAILED
 from swarm_manager.core.overview.project_files import file_problems
 
 from tests.unit.project_folders.world import BROKEN, DATABASE, World, change, files_in, is_unchanged
@@ -346,3 +347,51 @@ def test_ignored_read_only_files_outlast_a_down_and_an_older_client(world, other
         world.down()
     world.down(as_project=True, remove_volumes=True)
     assert not world.cluster.snapshot.configs
+
+
+@pytest.mark.parametrize("update", [{}, {"failure_action": "pause"}])
+def test_a_broken_release_never_seems_to_work_with_the_earlier_files(world, update):
+    laptop = world.checkout("laptop", {"code": "v1"}, [], deploy={"replicas": 2, "update_config": update})
+    world.up(laptop)
+    world.write({"log": "line"})
+    laptop.edit({"code": BROKEN})
+    for _ in range(3):
+        world.up(laptop)
+        assert world.files()["code"] == "v1"
+    world.up(laptop.edit({"code": "v2"}))
+    assert (world.files()["code"], len(world.cluster.running("shop_web"))) == ("v2", 2)
+
+
+@written_or_not
+def test_an_ignored_file_of_a_failed_release_is_not_kept(world, written):
+    laptop = world.checkout("laptop", {"code": "v1"}, ["local"])
+    world.up(laptop)
+    world.write(written)
+    world.up(laptop.edit({"local": BROKEN}))
+    world.up(laptop.edit({"code": "v2", "local": None}))
+    assert world.files() == {"code": "v2", **written}
+
+
+def test_replicas_that_get_a_database_all_at_once_share_it(world):
+    laptop = world.checkout(
+        "laptop", {"code": "v1"}, ["db"], deploy={"replicas": 3, "update_config": {"parallelism": 0}}
+    )
+    world.up(laptop)
+    world.up(laptop.edit({"db": DATABASE}))
+    assert problems(world) == {}
+
+
+def test_another_try_restarts_a_fellow_that_ran_with_the_earlier_files(world):
+    laptop = world.checkout("laptop", {"code": "v1"}, [])
+    laptop.compose({"web": {"volumes": [".:/app"], "scale": 2}, "jobs": {"volumes": [".:/app"], "image": "jobs"}})
+    world.up(laptop)
+    world.write({"log": "line"})
+    world.cluster.end_image("app", TASK_STATE_FAILED)
+    world.up(laptop.edit({"code": "v2"}))
+    assert world.files(service="jobs")["code"] == "v1"
+    (earlier,) = world.cluster.running("shop_jobs")
+    for worker in world.workers.values():
+        worker.broken_images.clear()
+    world.up(laptop)
+    assert world.files(service="jobs")["code"] == "v2"
+    assert world.cluster.running("shop_jobs")[0].id != earlier.id

@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.project import deploy
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes
+from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, may_be_deleted
 
 from tests.unit.core.simulated import FakeWorker, report
@@ -91,7 +92,10 @@ class _Worker(FakeWorker):
             return after
         orders = str(getattr(task, "folders", ""))
         if task.id not in self._filled or self._filled[task.id][0] != orders:
-            unsent = fill_folders(task, NodeDescription(), self._content, lambda name: str(self.folder(name)))
+            try:
+                unsent = fill_folders(task, NodeDescription(), self._content, lambda name: str(self.folder(name)))
+            except RefusedError:
+                return TASK_STATE_FAILED
             self._filled[task.id] = orders, unsent
         texts = (text for folder in self.folders(task).values() for text in files_in(folder).values())
         return TASK_STATE_FAILED if state == TASK_STATE_STARTING and BROKEN in texts else after

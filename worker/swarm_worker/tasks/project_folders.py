@@ -69,6 +69,8 @@ def fill_folders(
     assigned: Task, node: NodeDescription, content: Callable[[str], bytes], folder_of: Callable[[str], str]
 ) -> tuple[str, ...]:
     """Bring the task's volumes up to date. Return the container's paths of the changes that were not applied."""
+    if assigned.folders.is_taken_back:
+        raise RefusedError("The update has failed, and its files were taken back; deploy again, or roll back.")
     task = with_folder_volumes(assigned, node)
     spec = task.spec.container
     archives, unwritten = archives_of(spec), {mount.target for mount in open_folders(assigned.spec.container)}

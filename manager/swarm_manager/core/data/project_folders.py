@@ -146,6 +146,8 @@ def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
         is_spread = view.services[task.service_id].spec.replicated.replicas > 1
         fellows = set() if is_spread else fellows - {task.service_id}
     tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
+    if begins_with_database(task):  # the tasks of an earlier release may be spread
+        tasks = (other for other in tasks if any(mount.has_ignored_database for mount in other.spec.container.mounts))
     return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other)}
 
 

@@ -23,6 +23,7 @@ from swarm_manager.core.releases import release_of, release_of_task, revisions_o
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
 
 
 def _digests(spec: TaskSpec) -> dict[str, str]:
@@ -53,6 +54,8 @@ def give_folder_orders(txn: PlanningTransaction, service_ids: Iterable[str], cov
             orders = FolderOrders(
                 withheld=sorted(name for name in written if due_files(name) not in ("", written[name]))
             )
+            if orders.withheld and _is_taken_back(txn, service, task):
+                orders.is_taken_back = True
             if _is_to_overwrite(service, task):
                 orders.overwrite.CopyFrom(service.file_overwrite)
             if written and not (task.HasField("folders") and task.folders == orders):
@@ -61,36 +64,52 @@ def give_folder_orders(txn: PlanningTransaction, service_ids: Iterable[str], cov
                 txn.put(TASK.number, ordered)
 
 
-def _present_tasks(txn: PlanningTransaction, service: Service) -> list[Task]:
-    return [task for task in txn.tasks_of_service(service.id).values() if is_wanted(task) and is_live(task)]
+def runs_without_its_files(view: View, service: Service) -> bool:
+    """Say whether the service has its release, while a fellow has given their folder the files of another."""
+    if service.update_status.failed:
+        return False
+    tasks = (task for task in _present_tasks(view, service) if task.folders.withheld)
+    return any(_digests(task.spec) == _digests(service.spec.task) for task in tasks)
 
 
-def _sharing(txn: PlanningTransaction, folder: str) -> list[Service]:
+def _present_tasks(view: View, service: Service) -> list[Task]:
+    return [task for task in view.tasks_of_service(service.id).values() if is_wanted(task) and is_live(task)]
+
+
+def _sharing(view: View, folder: str) -> list[Service]:
     """Return the services that have files for the folder. A one-off counts until it has ended."""
     services = (
-        one for one in _by_folder.find(txn, folder) if folder in _digests(one.spec.task) and not one.pending_delete
+        one for one in _by_folder.find(view, folder) if folder in _digests(one.spec.task) and not one.pending_delete
     )
-    return [service for service in services if not service.spec.task.one_off or _present_tasks(txn, service)]
+    return [service for service in services if not service.spec.task.one_off or _present_tasks(view, service)]
 
 
-def _due_files(txn: PlanningTransaction, folder: str) -> str:
+def _due_files(view: View, folder: str) -> str:
     """Return the digest of the files that the folder is to have; empty if no service has any."""
-    services = _sharing(txn, folder)
+    services = _sharing(view, folder)
     if not services:
         return ""
     latest = _digests(max(services, key=lambda service: (_since(service, folder), service.id)).spec.task)[folder]
     left: list[Task] = []
     for service in (service for service in services if _digests(service.spec.task)[folder] == latest):
-        tasks = _present_tasks(txn, service)
+        tasks = _present_tasks(view, service)
         earlier = [task for task in tasks if _digests(task.spec).get(folder, latest) != latest]
-        if is_job(service.spec) or runs_once(txn, service):
+        if is_job(service.spec) or runs_once(view, service):
             # With the earlier files, a migration would report a success that is not one.
             if not service.spec.HasField("schedule") and any(_may_run(task) for task in tasks if task not in earlier):
                 return latest
-        elif earlier and (service.update_status.failed or blocking_service(txn, service)):
+        elif earlier and (service.update_status.failed or blocking_service(view, service)):
             left += earlier
     oldest = min(left, key=lambda task: (task.spec_version.index, task.id), default=None)
     return latest if oldest is None else _digests(oldest.spec)[folder]
+
+
+def _is_taken_back(view: View, service: Service, task: Task) -> bool:
+    """Say whether the task has yet to start with the files of a failed update, while earlier tasks go on."""
+    files = _digests(service.spec.task)
+    if not service.update_status.failed or task.status.state >= TASK_STATE_RUNNING or _digests(task.spec) != files:
+        return False
+    return any(_digests(other.spec) != files for other in _present_tasks(view, service))
 
 
 def _may_run(task: Task) -> bool:

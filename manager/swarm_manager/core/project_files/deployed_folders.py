@@ -19,7 +19,9 @@ from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec
 
 from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
+from swarm_manager.core.orchestrate.start_order import blocking_service
 from swarm_manager.core.project_files.stored_files import Configs, read_files
+from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 
@@ -36,12 +38,16 @@ def files_of(folder: KeptFolder, configs: Configs) -> SentFiles | None:
     return read_files(references_to(folder.parts, ""), "", configs)
 
 
-def mounted_folders(services: Iterable[Service]) -> dict[str, KeptFolder]:
-    """Return the latest files that these services have for each folder."""
+def mounted_folders(view: View, stack: str) -> dict[str, KeptFolder]:
+    """Return the latest files of each folder that the stack mounts. A failed release has taken its own with it."""
     found: dict[str, KeptFolder] = {}
-    lasting = (service for service in services if not service.spec.task.one_off)
-    for service in sorted(lasting, key=lambda service: (service.spec_version.index, service.id)):
-        container = service.spec.task.container
+    lasting = (service for service in members_of(view, SERVICE, stack) if not service.spec.task.one_off)
+    services = sorted(lasting, key=lambda service: (service.spec_version.index, service.id))
+    held = (service for service in services if service.rollout.held)
+    failed = (service for service in held if service.update_status.failed or blocking_service(view, service))
+    serving = (revision.spec for revision in map(oldest_held, failed) if revision is not None)
+    for spec in (*(service.spec for service in services), *serving):
+        container = spec.task.container
         for mount in filter(folder_of_mount, filled_mounts(container)):
             parts = (part.config_name for part in archives_of(container)[mount.target])
             found[folder_of_mount(mount)] = KeptFolder(mount=mount, parts=parts)
@@ -79,7 +85,7 @@ def folders_to_keep(view: View, stack: str, staying: Iterable[Service]) -> dict[
     configs = stack_configs(view, stack)
     kept = {name: folder for name, folder in kept_folders(configs).items() if name not in mounted}
     known = view.named(STACK, stack) or Stack()
-    for name, folder in mounted_folders(members_of(view, SERVICE, stack)).items():
+    for name, folder in mounted_folders(view, stack).items():
         if name in mounted or has_volume(view, name) or (files := files_of(folder, configs)) is None:
             continue
         if any(files.entries[path].git != TRACKED and not is_within(path, [GIT_FOLDER]) for path in files.files):

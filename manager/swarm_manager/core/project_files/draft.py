@@ -6,7 +6,7 @@ from functools import cache
 from itertools import product
 
 from swarm_api.control_pb2 import DeployStackRequest, FolderMount, KeptFolder, SentFolder
-from swarm_api.kinds import SERVICE, STACK
+from swarm_api.kinds import STACK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import ALL_NAMED, SentFiles
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_STORED_BYTES, split
@@ -17,7 +17,6 @@ from swarm_api.types_pb2 import FileArchive, Mount
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.project_files.deployed_folders import files_of, kept_folders, mounted_folders, stack_configs
 from swarm_manager.core.project_files.stored_files import inner_path
-from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -51,7 +50,7 @@ class Draft:
         self.containers = {spec.annotations.name: spec.task.container for spec in self.request.services}
         self.sent_configs = {spec.annotations.name: spec for spec in request.configs}
         self.stored_configs = stack_configs(view, request.name)
-        self.mounted = mounted_folders(members_of(view, SERVICE, request.name))
+        self.mounted = mounted_folders(view, request.name)
         self.records = kept_folders(self.stored_configs)
         self.deployed = {name: record for name, record in self.records.items() if not record.copies} | self.mounted
         self.deployed_files = cache(self._read_deployed)
