@@ -395,3 +395,13 @@ def test_another_try_restarts_a_fellow_that_ran_with_the_earlier_files(world):
     world.up(laptop)
     assert world.files(service="jobs")["code"] == "v2"
     assert world.cluster.running("shop_jobs")[0].id != earlier.id
+
+
+def test_a_written_folder_that_was_never_in_git_is_named_when_it_goes(world):
+    laptop = world.checkout("laptop", {"code": "v1"}, [])
+    change(laptop.folder, {"plugin/page": "a"})
+    world.up(laptop)
+    world.write({"plugin/cache": "b"})
+    assert "/app/plugin/page were not" in world.up(laptop.edit({"plugin": None})).warnings[0]
+    world.up(laptop, overwrite_files=["/app/plugin"])
+    assert world.files() == {"code": "v1", "plugin/cache": "b"}

@@ -167,15 +167,20 @@ class _Merger:
         return Fate.APPLY if is_stale_journal or self._has_evidence(database or path) else Fate.HELD
 
     def _is_no_deletion(self, path: str) -> bool:
-        state = self._git_state(path)
-        if self._sent.says_nothing_of(path, state):
+        if self._sent.says_nothing_of(path, self._git_state(path)):
             return True
+        return not self._sent.facts.has_git and self._went_with_written_folder(path)
+
+    def _went_with_written_folder(self, path: str) -> bool:
+        """Say whether git never tracked the file as far as we know, and a written folder around it has gone whole."""
         gone = [folder for folder in parents_of(path) if folder not in self._sent.folders_with_files]
-        return state == UNTRACKED and bool(gone) and self._has_writes(gone[-1])
+        return self._git_state(path) == UNTRACKED and bool(gone) and self._has_writes(gone[-1])
 
     def _has_evidence(self, path: str) -> bool:
         if self._git_state(path) == IGNORED:
             return not self._has_writes(self._sent.ignored_folder(path) or "")
+        if self._went_with_written_folder(path):  # they may be data that the user forgot to ignore
+            return False
         # A client before 0.6 does not say what git ignores, so a second checkout may never have had the file.
         checkout = self._sent.facts
         return bool(checkout.path) or checkout.is_sole or self._old(path).git == TRACKED
