@@ -1307,6 +1307,7 @@ class Checkout(_message.Message):
     IS_EDIT_FIELD_NUMBER: _builtins.int
     IS_SOLE_FIELD_NUMBER: _builtins.int
     PREDECESSOR_FIELD_NUMBER: _builtins.int
+    EMPTY_SUBMODULES_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
     has_git: _builtins.bool
@@ -1323,6 +1324,10 @@ class Checkout(_message.Message):
 
     @_builtins.property
     def left_out(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.LeftOut]: ...
+    @_builtins.property
+    def empty_submodules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """they are not checked out; the paths are as those of entries"""
+
     def __init__(
         self,
         *,
@@ -1334,10 +1339,11 @@ class Checkout(_message.Message):
         is_edit: _builtins.bool = ...,
         is_sole: _builtins.bool = ...,
         predecessor: _builtins.str = ...,
+        empty_submodules: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty_submodules", b"empty_submodules", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

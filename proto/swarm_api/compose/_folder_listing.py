@@ -7,6 +7,7 @@ or the folder is not.
 
 import os
 import posixpath
+import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from swarm_api.compose._repository import Repository
 from swarm_api.compose.file_source import DiskFiles, FileSource
+from swarm_api.compose.nested_folders import is_empty
 from swarm_api.spec._ignore_rules import IgnoreRules, parents_of
 from swarm_api.spec._sent_files import (
     BYTECODE_FOLDER,
@@ -30,6 +32,7 @@ from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES
 from swarm_api.types_pb2 import Checkout, FileArchive, GitState
 
 _MAX_IGNORE_FILE_BYTES = 256 * 1024
+_SUBMODULE_PATH = re.compile(rb"^[ \t]*path[ \t]*=([^\0\n]+)", re.MULTILINE)
 _ENTRY_BYTES = 32  # that an entry takes in an archive, besides its path and data
 _TOO_LARGE = f"does not fit into the {MAX_ARCHIVE_BYTES // 2**20} MiB and {MAX_ARCHIVE_ENTRIES:,} files of a deploy"
 
@@ -49,6 +52,9 @@ class _GitStates:
             self._read(file, "")
         for folder in parents_of(self._prefix):
             self._read(repository.top / folder / ".gitignore", folder)
+        for submodule in self._submodules():
+            if files.exists(submodule) and is_empty(submodule, files):
+                self._note_empty_submodule(source, submodule)
 
     def ignores_project(self, project: Path) -> bool:
         """Say whether the project only happens to lie in this repository, as in one of a home folder."""
@@ -76,6 +82,20 @@ class _GitStates:
     def tracks_in(self, folder: str) -> bool:
         """Say whether git tracks any file below the folder."""
         return self._repository.is_one_commit or self._in_repository(folder) in self._tracked_folders
+
+    def _submodules(self) -> list[Path]:
+        top = self._repository.top
+        with suppress(OSError):
+            if self._files.is_file(top / ".gitmodules"):
+                paths = _SUBMODULE_PATH.findall(self._files.read(top / ".gitmodules", _MAX_IGNORE_FILE_BYTES))
+                return [top / os.fsdecode(path.strip().strip(b'"/')) for path in paths if b".." not in path]
+        return []
+
+    def _note_empty_submodule(self, source: Path, submodule: Path) -> None:
+        if source.is_relative_to(submodule):
+            self._checkout.empty_submodules.append(b"")
+        elif submodule.is_relative_to(source):
+            self._checkout.empty_submodules.append(os.fsencode(submodule.relative_to(source)))
 
     def _in_repository(self, path: str) -> str:
         return posixpath.join(self._prefix, path).rstrip("/")

@@ -8,7 +8,7 @@ from swarm_api.compose._written_folders import WrittenFolders
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.nested_folders import DataFolders, SentBind
 from swarm_api.control_pb2 import FolderMount, SentFolder
-from swarm_api.spec._sent_files import GIT_FOLDER
+from swarm_api.spec._sent_files import GIT_FOLDER, IGNORED
 from swarm_api.spec.archives import references_to
 from swarm_api.types_pb2 import ConfigReference, Mount
 
@@ -29,7 +29,7 @@ class SentFolders:
     def add(self, sent: SentBind, *, is_writable: bool) -> bool:
         """Describe a service's mount. Return whether the manager gets an offer in the place of a path on the nodes."""
         bind, files = sent.bind, self._carried.files
-        if files.is_file(bind.source) and not is_writable:
+        if files.is_file(bind.source) and not (is_writable or self._is_ignored_file(sent)):
             return False
         is_node_path = not (is_writable or sent.replaced or bind.source in self._folders.volumes)
         folder = self._describe(bind.source, is_partial=is_node_path)
@@ -41,6 +41,10 @@ class SentFolders:
         if self._written.may_be_written(bind.source) and not bind.takes_any_node:
             self._add_inner_folders(sent)
         return is_node_path
+
+    def _is_ignored_file(self, sent: SentBind) -> bool:
+        listing = FolderListing(self._carried.files, sent.bind.source, self._project, lambda _: True, ())
+        return bool(sent.replaced) and listing.entries()[""].git == IGNORED
 
     def _add_inner_folders(self, sent: SentBind) -> None:
         bind = sent.bind

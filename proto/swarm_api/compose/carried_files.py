@@ -31,6 +31,7 @@ from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileArchive, FileTarget
 
 MAX_FILES = 50  # in a folder: each is a mount
+_NOT_UTF_8 = re.compile(r"[\udc80-\udcff]")
 _READABLE = 24  # characters of a name
 MAX_SIZE_BYTES = 256 * 1024  # of all files outside archives: they share an entry of the managers' log with the stack
 
@@ -189,6 +190,8 @@ def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileSou
         folders[:] = shown
         found += filter(is_shown, (Path(inner, name) for name in names))
         if len(found) > MAX_FILES or not all(map(files.is_file, found)):
+            return None
+        if any(_NOT_UTF_8.search(str(path.relative_to(folder))) for path in found):  # only an archive has such names
             return None
     return sorted(found) if has_entries else None
 

@@ -69,7 +69,10 @@ def deploy(
         request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes
-    request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)
+    try:
+        request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)
+    except UnicodeError:
+        raise ComposeError("A path to overwrite is not valid UTF-8; name its folder.") from None
     once = (short for short, policy in policies.items() if policy not in ("always", "never"))
     request.pull_once.extend(name_in_stack(stack, short) for short in once)
     for short in [recreate] if isinstance(recreate, str) else recreate:

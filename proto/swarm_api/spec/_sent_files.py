@@ -161,6 +161,8 @@ class SentFiles:
         """Say whether a missing path in this state may be missing for another reason than that the user deleted it."""
         if self.facts.is_edit or (state != TRACKED and is_within(path, self.left_out)):
             return True
+        if is_within(path, self._empty_submodules):
+            return True
         if not self.facts.path and any(map(is_cache, path.split("/"))):
             return True
         if state != IGNORED:
@@ -170,6 +172,10 @@ class SentFiles:
 
     def _ignored_parents(self, path: str) -> list[str]:
         return [folder for folder in parents_of(path) if folder in self.entries and self.entries[folder].git == IGNORED]
+
+    @cached_property
+    def _empty_submodules(self) -> frozenset[str]:
+        return frozenset(map(os.fsdecode, self.facts.empty_submodules))
 
     @cached_property
     def _rules(self) -> IgnoreRules:
