@@ -6,6 +6,7 @@ Containers write these volumes, and this process is root. So no link is ever fol
 import errno
 import os
 import posixpath
+import shutil
 import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -148,7 +149,9 @@ class FolderFiles:
             os.rename(_PARTIAL, name, src_dir_fd=parent, dst_dir_fd=parent)
 
     def remove_empty_folder(self, path: str) -> None:
-        """Remove a folder that has nothing in it."""
+        """Remove a folder that has nothing in it but bytecode."""
+        with _opened_folder(self._root, path) as handle:
+            shutil.rmtree(BYTECODE_FOLDER, dir_fd=handle, ignore_errors=True)
         with self._parent_of(path) as (parent, name):
             os.rmdir(name, dir_fd=parent)
 
