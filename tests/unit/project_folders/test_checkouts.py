@@ -7,7 +7,9 @@ from contextlib import closing
 import pytest
 from swarm_api.client.errors import ClientError
 from swarm_api.compose.convert import convert
+from swarm_api.compose.selection import selected
 from swarm_api.node_volumes_pb2 import MountSources
+from swarm_api.project import deploy
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.types_pb2 import TASK_STATE_FAILED
 from swarm_manager.core.overview.project_files import file_problems
@@ -405,3 +407,88 @@ def test_a_written_folder_that_was_never_in_git_is_named_when_it_goes(world):
     assert "/app/plugin/page were not" in world.up(laptop.edit({"plugin": None})).warnings[0]
     world.up(laptop, overwrite_files=["/app/plugin"])
     assert world.files() == {"code": "v1", "plugin/cache": "b"}
+
+
+def up_only(world, checkout, service, **options):
+    deploy(world.client, selected(world.project(checkout), [service], with_dependencies=False), **options)
+    world.cluster.run(120)
+
+
+@pytest.mark.parametrize("mode", ["replicated", "replicated-job"])
+def test_a_fellows_failure_or_scaling_does_not_undo_a_partial_deploy(world, mode):
+    services = {"web": {"volumes": [".:/app"]}, "jobs": {"volumes": [".:/app"], "deploy": {"mode": mode}}}
+    laptop, clone = (world.checkout(name, {"code": "v1"}, ["acl"]) for name in ("laptop", "clone"))
+    laptop.compose(services)
+    clone.compose(services)
+    world.up(laptop)
+    world.write({"log": "line"})
+    up_only(world, laptop.edit({"code": "v2", "acl": "closed"}), "web")
+    world.client.services.edit("shop_jobs", lambda spec: spec.annotations.labels.update(note="a later version"))
+    up_only(world, clone.edit({"code": BROKEN}), "jobs")
+    assert world.files() == {"code": "v2", "acl": "closed", "log": "line"}
+    assert "keeps /app/acl" in world.up(clone.edit({"code": "v3"})).notes[0]
+
+
+@written_or_not
+def test_a_submodule_that_is_not_checked_out_keeps_its_files(world, written):
+    modules = {".gitmodules": '[submodule "theme"]\n\tpath = theme\n'}
+    world.up(world.checkout("laptop", modules | {"theme/page": "a"}, []))
+    world.write(written)
+    clone = world.checkout("clone", modules, [])
+    (clone.folder / "theme").mkdir()
+    assert is_unchanged(world.up(clone))
+
+
+@pytest.mark.parametrize("path", ["certs", "certs/key"])
+def test_an_ignored_read_only_mount_outlasts_a_down(world, path):
+    laptop = world.checkout("laptop", {path: "key"}, ["certs"], "./certs:/c:ro")
+    world.up(laptop)
+    for checkout in (laptop.edit({"certs": None}), world.checkout("clone", {}, ["certs"], "./certs:/c:ro")):
+        world.down()
+        world.up(checkout)
+        (file,) = world.cluster.service("shop_web").spec.task.container.configs
+        assert world.cluster.snapshot.configs[file.config_id].spec.data == b"key"
+
+
+def test_a_name_that_is_not_utf_8_arrives(world):
+    files = {os.fsdecode(b"caf\xe9"): "a"}
+    world.up(world.checkout("laptop", files, []))
+    assert world.files() == files
+
+
+def test_an_automatic_rollback_takes_the_files_back_from_a_fellow_too(world):
+    laptop = world.checkout("laptop", {"code": "v1"}, [])
+    web = {"volumes": [".:/app"], "deploy": {"update_config": {"failure_action": "rollback"}}}
+    laptop.compose({"web": web, "front": {"volumes": [".:/app:ro"], "scale": 0}})
+    world.up(laptop)
+    world.write({"log": "line"})
+    world.up(laptop.edit({"code": BROKEN}))
+    assert world.files()["code"] == "v1"
+
+
+def test_an_ignored_read_only_file_of_a_failed_release_is_not_kept(world):
+    laptop, clone = (
+        world.checkout(name, {"conf/main": "a"}, ["local"], "./conf:/c:ro") for name in ("laptop", "clone")
+    )
+    world.up(laptop)
+    world.cluster.end_image("bad", TASK_STATE_FAILED)
+    laptop.compose({"web": {"image": "bad", "volumes": ["./conf:/c:ro"]}})
+    world.up(laptop.edit({"conf/local": "open"}))
+    world.up(clone)
+    assert [file.target.name for file in world.cluster.service("shop_web").spec.task.container.configs] == ["/c/main"]
+
+
+def test_no_file_is_overwritten_under_a_service_that_runs_on(world):
+    laptop = world.checkout("laptop", {"db": DATABASE}, ["db"])
+    laptop.compose({"web": {"volumes": [".:/app"]}, "jobs": {"volumes": [".:/app"]}})
+    world.up(laptop)
+    with pytest.raises(ClientError, match="shop_jobs may have the files open"):
+        up_only(world, laptop, "web", overwrite_files=["/app/db"])
+
+
+def test_bytecode_does_not_keep_a_package_from_becoming_a_file(world):
+    laptop = world.checkout("laptop", {"tool/code": "v1"}, [])
+    world.up(laptop)
+    world.write({"log": "line", "tool/__pycache__/code": "compiled"})
+    world.up(laptop.edit({"tool": None}).edit({"tool": "v2"}))
+    assert world.files() == {"tool": "v2", "log": "line"}

@@ -5,6 +5,7 @@ service that mounts them, unless git tracks all files, and a config with a `Kept
 the folder takes them over, and `down --volumes` deletes them. `read_only.py` has such records too.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import sha256
@@ -19,9 +20,8 @@ from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec
 
 from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
-from swarm_manager.core.orchestrate.start_order import blocking_service
+from swarm_manager.core.orchestrate.folder_orders import spec_with_due_files
 from swarm_manager.core.project_files.stored_files import Configs, read_files
-from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 
@@ -40,17 +40,16 @@ def files_of(folder: KeptFolder, configs: Configs) -> SentFiles | None:
 
 def mounted_folders(view: View, stack: str) -> dict[str, KeptFolder]:
     """Return the latest files of each folder that the stack mounts. A failed release has taken its own with it."""
+    sharing: dict[str, list[Service]] = defaultdict(list)
+    for service in (service for service in members_of(view, SERVICE, stack) if not service.spec.task.one_off):
+        for folder in filter(None, map(folder_of_mount, filled_mounts(service.spec.task.container))):
+            sharing[folder].append(service)
     found: dict[str, KeptFolder] = {}
-    lasting = (service for service in members_of(view, SERVICE, stack) if not service.spec.task.one_off)
-    services = sorted(lasting, key=lambda service: (service.spec_version.index, service.id))
-    held = (service for service in services if service.rollout.held)
-    failed = (service for service in held if service.update_status.failed or blocking_service(view, service))
-    serving = (revision.spec for revision in map(oldest_held, failed) if revision is not None)
-    for spec in (*(service.spec for service in services), *serving):
-        container = spec.task.container
-        for mount in filter(folder_of_mount, filled_mounts(container)):
-            parts = (part.config_name for part in archives_of(container)[mount.target])
-            found[folder_of_mount(mount)] = KeptFolder(mount=mount, parts=parts)
+    for folder, services in sharing.items():
+        container = spec_with_due_files(view, folder, services).container
+        mount = next(mount for mount in filled_mounts(container) if folder_of_mount(mount) == folder)
+        parts = (part.config_name for part in archives_of(container)[mount.target])
+        found[folder] = KeptFolder(mount=mount, parts=parts)
     return found
 
 

@@ -1,7 +1,7 @@
 """Lets the read-only copies of a folder keep the ignored files that another checkout has sent.
 
-A folder with both tracked and ignored files looks complete in a clone. So a `KeptFolder` records the ignored ones,
-which then outlast a `down`, a renamed service, and a client that does not say what git ignores.
+A `KeptFolder` records them, so that they outlast a `down`, a renamed service, and a client that does not say what git
+ignores.
 """
 
 import os
@@ -10,6 +10,7 @@ from collections.abc import Container, Iterator
 
 from swarm_api.control_pb2 import KeptFolder, SentFolder
 from swarm_api.kinds import SERVICE, STACK
+from swarm_api.objects_pb2 import Service
 from swarm_api.spec._sent_files import IGNORED, UNTRACKED, SentFiles, is_of_git
 from swarm_api.spec.archives import references_to
 from swarm_api.spec.project_folders import path_digest
@@ -27,6 +28,7 @@ from swarm_manager.core.project_files.stored_files import (
     read_files,
     with_listing,
 )
+from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.objects import copy_of
 
 
@@ -57,7 +59,7 @@ def _recorded_copies(draft: Draft, folder: SentFolder, target: str) -> list[Conf
 def _record(draft: Draft, folder: SentFolder, place: Place, files: SentFiles) -> None:
     had_record = bool(_recorded_copies(draft, folder, place.target))
     ignored = {path for path in files.files if files.entries[path].git == IGNORED and not is_of_git(path)}
-    if not ignored or len(ignored) == len(files.files):
+    if not ignored:
         if had_record:
             draft.new_records.setdefault(folder.name, None)
         return
@@ -76,11 +78,11 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     mount = mount_at(container, target)
     if place.is_nested or (mount is not None and mount.source != folder.name):
         return
-    old = _copies_of(draft.latest.get(place.service, ContainerSpec()), folder, target)
-    if not old or draft.view.named(SERVICE, place.service) is None:
+    old = _copies_of(_serving_container(draft, place.service), folder, target)
+    if not old:
         old = _recorded_copies(draft, folder, target)
     new = _copies_of(container, folder, target)
-    release = _next_copies(draft, folder, target, old, new)
+    release = _next_copies(draft, folder, place, old, new)
     if release is None:
         return
     if mount is not None:  # the empty volume for a missing folder
@@ -102,10 +104,18 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     sentences.tell_changes(draft.findings, release, target, is_written=False)
 
 
+def _serving_container(draft: Draft, name: str) -> ContainerSpec:
+    """A failed release has taken its files with it."""
+    service = draft.view.named(SERVICE, name) or Service()
+    earlier = oldest_held(service) if service.update_status.failed else None
+    return (earlier or service).spec.task.container
+
+
 def _next_copies(
-    draft: Draft, folder: SentFolder, target: str, old: list[ConfigReference], new: list[ConfigReference]
+    draft: Draft, folder: SentFolder, place: Place, old: list[ConfigReference], new: list[ConfigReference]
 ) -> NextFiles | None:
     """Return None if the request is to stay as it is."""
+    target = place.target
     deployed = read_files(old, target, draft.stored_configs)
     if deployed is not None and deployed.facts.path not in (b"", folder.listing.checkout.path):
         deployed = None  # the service mounts another folder there now
@@ -118,12 +128,15 @@ def _next_copies(
         files = empty_checkout(deployed, FileArchive())
     if files is None:
         return None
-    sent = with_listing(files, folder.listing, is_sole=draft.is_sole_checkout(folder.name), has_links=False)
+    # A missing path needs consent while its service exists. After `down`, it says nothing in any checkout.
+    is_sole = draft.is_sole_checkout(folder.name) and bool(new or draft.view.named(SERVICE, place.service))
+    sent = with_listing(files, folder.listing, is_sole=is_sole, has_links=False)
     terms = Terms(is_writable=False, overwrite=draft.take_overwrites([target]))
     if new or sent.entries[""].is_folder:
         release = next_files(deployed, sent, terms)
         return release if new or release.kept else None
     is_kept = sent.state_of_missing("", UNTRACKED) == IGNORED and not (sent.facts.is_sole or "" in terms.overwrite)
+    sent.entries[""].git = IGNORED
     return NextFiles(sent, is_new=False, kept=[""]) if is_kept else None
 
 

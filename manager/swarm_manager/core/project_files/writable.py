@@ -4,7 +4,7 @@ from collections import defaultdict
 from dataclasses import replace
 
 from swarm_api.control_pb2 import FolderMount, SentFolder
-from swarm_api.kinds import SERVICE, STACK
+from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles, is_within
 from swarm_api.spec.archives import archives_of, references_to
 from swarm_api.spec.project_folders import folder_of_mount, path_digest
@@ -14,10 +14,11 @@ from swarm_manager.core.data.project_folders import has_volume, volume_mounts
 from swarm_manager.core.data.unapplied_files import files_not_applied
 from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files import sentences
-from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
+from swarm_manager.core.project_files.draft import Draft, FilesError, Place, WrittenRelease, fits, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
 from swarm_manager.core.project_files.stored_files import empty_checkout, read_files, with_listing
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of, is_live
 
 
 def release_writable_folders(draft: Draft) -> set[str]:
@@ -143,7 +144,23 @@ class _Folder:
 
     def _terms(self, mounts: list[FolderMount]) -> Terms:
         overwrite = self._draft.take_overwrites(wanted.mount.target for wanted in mounts)
+        if overwrite and self._is_written:
+            self._refuse_absent_fellows()
         return Terms(is_written=self._is_written, was_down=self._name not in self._draft.mounted, overwrite=overwrite)
+
+    def _refuse_absent_fellows(self) -> None:
+        """A service that is not restarted would go on writing to the file that is set aside."""
+        draft = self._draft
+        for service in members_of(draft.view, SERVICE, draft.request.name):
+            if name_of(service) in draft.containers:
+                continue
+            mounts = (mount for mount in service.spec.task.container.mounts if not mount.read_only)
+            is_running = any(map(is_live, draft.view.tasks_of_service(service.id).values()))
+            if is_running and self._name in map(folder_of_mount, mounts):
+                raise FilesError(
+                    f"Service {name_of(service)} may have the files open that would be overwritten; deploy it too, or "
+                    "stop it first."
+                )
 
     def _next_files(self, files: SentFiles, terms: Terms) -> NextFiles:
         sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
