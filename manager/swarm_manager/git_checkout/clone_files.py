@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from swarm_api.compose._repository import Repository
 from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.file_source import DiskFiles, Listing
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
+from swarm_api.files._repository import Repository
 from swarm_api.files.bounded_file import ENV_FILE_BYTES, within_limit
 from swarm_api.files.user_text import decode
 from swarm_api.project.build_order import build_steps

@@ -13,9 +13,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_api.compose._repository import Repository
 from swarm_api.compose.file_source import DiskFiles, FileSource
 from swarm_api.compose.nested_folders import is_empty
+from swarm_api.files._repository import Repository
 from swarm_api.spec._ignore_rules import IgnoreRules, parents_of
 from swarm_api.spec._sent_files import (
     BYTECODE_FOLDER,
@@ -183,7 +183,7 @@ class FolderListing:
         if self._disk is None:
             return False
         with suppress(OSError):
-            for file in (self._source / folder).glob("*/*"):
+            for file in self._disk.in_subfolders(self._source / folder):
                 target = Path(self._disk.link_target(file))
                 leads_out = target.is_absolute() and not target.is_relative_to(self._source)
                 if leads_out and self._files.is_file(file) and self._files.mode(file) & 0o111:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Protocol
 
 from swarm_api.compose import ComposeError
-from swarm_api.compose._repository import Repository, repository_around
+from swarm_api.files._repository import Repository, repository_around
 from swarm_api.files.bounded_file import read_bounded, within_limit
 
 #: A folder, and the names of the folders and of the other entries in it.
@@ -110,6 +110,10 @@ class DiskFiles(FileSource):
     def link_target(self, path: Path) -> str:
         """Return the text of a symbolic link; empty for anything else."""
         return os.readlink(path) if os.path.islink(path) else ""  # noqa: PTH114, PTH115 - as written, and never raises
+
+    def in_subfolders(self, folder: Path) -> Iterator[Path]:
+        """Yield what lies two levels below a folder."""
+        return folder.glob("*/*")
 
     def repository_of(self, path: Path) -> Repository | None:
         """Return the git repository that has the path."""

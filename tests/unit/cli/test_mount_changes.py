@@ -186,11 +186,13 @@ def test_what_a_file_manager_leaves_changes_nothing(shop: ComposeFolder, file: s
     assert shop.up("--dry-run", **NESTED).code == 0
 
 
-def test_the_refusal_names_the_cause_when_a_folder_is_not_sent(shop: ComposeFolder) -> None:
+def test_a_folder_keeps_its_volume_when_it_gets_a_link_to_a_folder(shop: ComposeFolder) -> None:
     shop.up(db=["./data:/d"])
     (shop.folder / "data").mkdir()
     (shop.folder / "data/dumps").symlink_to(shop.folder)
-    assert "only while it is writable, and can be sent" in shop.up(db=["./data:/d"]).err
+    had = shop.mounts("db")
+    assert shop.up(db=["./data:/d"]).code == 0
+    assert shop.mounts("db") == had
 
 
 @pytest.mark.parametrize("file", ["unrelated", "data/uploads/.gitkeep"])

@@ -492,3 +492,14 @@ def test_bytecode_does_not_keep_a_package_from_becoming_a_file(world):
     world.write({"log": "line", "tool/__pycache__/code": "compiled"})
     world.up(laptop.edit({"tool": None}).edit({"tool": "v2"}))
     assert world.files() == {"tool": "v2", "log": "line"}
+
+
+def test_no_consent_gives_up_a_written_folder_for_a_path_that_no_node_has(world):
+    laptop = world.checkout("laptop", {"code": "v1"}, [])
+    world.cluster.allow_privileged()
+    world.up(laptop)
+    world.write({"log": "line"})
+    make_large(laptop.folder / "video")
+    laptop.compose({"web": {"volumes": [".:/app", "/srv/logs:/logs"]}})
+    with pytest.raises(ClientError, match="cannot be sent and no node has it"):
+        world.up(laptop.edit({}), allow_mount_changes=True)

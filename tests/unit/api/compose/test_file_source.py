@@ -67,6 +67,7 @@ def test_memory_and_disk_give_the_same_request(tmp_path):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
         (folder / name).chmod(0o644)
+        os.utime(folder / name, (0, 0))  # a request's files have no time
     assert from_memory(PROJECT) == convert(load([str(folder / "compose.yaml")], environ={}), "app").request
 
 
@@ -127,7 +128,7 @@ def test_paths_that_contradict_each_other_are_refused(names):
 
 def test_only_the_file_source_asks_the_operating_system():
     asks = re.compile(
-        r"\bos\.(?!path\.(?:normpath|relpath|join|commonpath)|pathsep)|read_bounded|\bopen\("
+        r"\bos\.(?!path\.(?:normpath|relpath|join|commonpath)|pathsep|fs(?:en|de)code)|read_bounded|\bopen\("
         r"|\.(?:exists|is_file|is_dir|is_symlink|l?stat|iterdir|read_bytes|read_text|cwd|home|absolute|resolve)\(\)"
     )
     asking = {path.name for path in Path(compose.__file__).parent.glob("*.py") if asks.search(path.read_text())}
