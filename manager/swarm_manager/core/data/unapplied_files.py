@@ -8,7 +8,7 @@ from swarm_api.text._file_names import listed
 
 from swarm_manager.core.state.snapshot import View
 
-HOW_TO_APPLY = "deploy with --overwrite-files=PATH for each file whose version in the cluster is to be set aside"
+HOW_TO_APPLY = "deploy a checkout with --overwrite-files=PATH for each file; that sets the cluster's version aside"
 
 
 def files_not_applied(view: View, service: Service) -> list[str]:
