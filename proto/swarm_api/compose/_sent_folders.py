@@ -32,7 +32,7 @@ class SentFolders:
         if files.is_file(bind.source) and not (is_writable or self._is_ignored_file(sent)):
             return False
         is_node_path = not (is_writable or sent.replaced or bind.source in self._folders.volumes)
-        folder = self._describe(bind.source, is_partial=is_node_path)
+        folder = self._describe(bind.source, self._project_of(sent), is_partial=is_node_path)
         if is_node_path and bind.source not in self._partial:
             return False
         folder.places.add(service=sent.service, target=bind.target)
@@ -42,17 +42,20 @@ class SentFolders:
             self._add_inner_folders(sent)
         return is_node_path
 
+    def _project_of(self, sent: SentBind) -> Path:
+        return sent.project or self._project
+
     def _is_ignored_file(self, sent: SentBind) -> bool:
-        listing = FolderListing(self._carried.files, sent.bind.source, self._project, lambda _: True, ())
+        listing = FolderListing(self._carried.files, sent.bind.source, self._project_of(sent), lambda _: True, ())
         return bool(sent.replaced) and listing.entries()[""].git == IGNORED
 
     def _add_inner_folders(self, sent: SentBind) -> None:
         bind = sent.bind
         for path, target in self._written.folders_inside(bind):
-            inner = self._describe(path, is_partial=self._is_too_much(path))
+            inner = self._describe(path, self._project_of(sent), is_partial=self._is_too_much(path))
             inner.places.add(service=sent.service, target=target, is_nested=True)
             # The whole project is mounted for its code, and a database's folder would tie it to one node.
-            if path in self._partial and not self._project.is_relative_to(bind.source):
+            if path in self._partial and not self._project_of(sent).is_relative_to(bind.source):
                 mount = self._written.mount(sent, path, target, self._partial[path])
                 mount.outer_folder = self._folders.names[bind.source]
                 inner.partial_mounts.append(mount)
@@ -69,11 +72,11 @@ class SentFolders:
         is_writable = source not in self._folders.volumes and self._written.may_be_written(source)
         return is_writable and not self._written.is_sent(source)
 
-    def _describe(self, source: Path, *, is_partial: bool) -> SentFolder:
+    def _describe(self, source: Path, project: Path, *, is_partial: bool) -> SentFolder:
         if source in self._described:
             return self._described[source]
         apart = set(filter(self._is_too_much, self._folders.sent_inside(source)))
-        listing = FolderListing(self._carried.files, source, self._project, self._written.shown_in(source), apart)
+        listing = FolderListing(self._carried.files, source, project, self._written.shown_in(source), apart)
         folder = self._described[source] = SentFolder(name=self._folders.names[source])
         if source in self._carried.without_git:
             listing.leave_out(GIT_FOLDER)

@@ -174,7 +174,7 @@ def _mount_from_project(
             place.warnings.add(place.position, f"does not show the data of the volume {name} at {target}.")
     if stays and source not in data_folders.volumes:
         return None
-    return SentBind(spec.annotations.name, bind, [file.target.name for file in references], remark)
+    return SentBind(spec.annotations.name, bind, [file.target.name for file in references], remark, folder)
 
 
 def _say_if_written_elsewhere(file: Path, folders: DataFolders, project: Path, place: Section) -> None:

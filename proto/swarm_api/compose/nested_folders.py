@@ -27,6 +27,7 @@ class SentBind(NamedTuple):
     bind: ProjectBind
     replaced: list[str]  #: the targets of the configs in its read-only form
     remark: Callable[[], None] | None  #: says what the user has to know if that form stays
+    project: Path | None = None  #: the folder that its path was written relative to
 
 
 class DataFolders:
