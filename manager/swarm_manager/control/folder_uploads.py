@@ -26,5 +26,5 @@ def after_uploads(
     """Decide the deploy, and refuse it if a service would start without its data."""
     response = decide(snapshot, changes)
     if response.HasField("upload"):
-        raise RefusedError(f"The data for {response.upload.folder} have not been uploaded; deploy with swarm-cli.")
+        raise RefusedError(f"The data for {response.upload.folder} have not been uploaded; deploy again.")
     return response

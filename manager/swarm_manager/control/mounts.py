@@ -44,7 +44,7 @@ from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
-from swarm_manager.core.project_files.draft import Draft, FilesError
+from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.steps import keep_order, release_files
 from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads
 from swarm_manager.core.releases import admitted_spec
@@ -130,8 +130,8 @@ class MountReview:
 def _refusing() -> Iterator[None]:
     try:
         yield
-    except FilesError as error:
-        raise RefusedError(str(error)) from None
+    except FolderError as error:
+        raise RefusedError(error.cause, error.remedy) from None
 
 
 def _services_of_stack(view: View, stack: str) -> set[str]:
@@ -180,11 +180,9 @@ def _changed_services(view: View, changes: ChangeSetBuilder) -> list[Service]:
 def _place_containers(after: View, containers: Sequence[Service], changes: ChangeSetBuilder) -> None:
     if changes.mounts.survey is None:
         return
-    try:
+    with _refusing():
         for container in containers:
             place_container(after, container, changes.mounts, changes.now)
-    except FolderError as error:
-        raise RefusedError(error.cause, error.remedy) from None
 
 
 def _place_services(view: View, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:

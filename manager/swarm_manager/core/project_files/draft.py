@@ -12,8 +12,9 @@ from swarm_api.spec._sent_files import ALL_NAMED, SentFiles
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_STORED_BYTES, split
 from swarm_api.spec.host_paths import canonical, is_below
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec
-from swarm_api.types_pb2 import FileArchive, Mount
+from swarm_api.types_pb2 import FileArchive, Mount, Remedy
 
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.project_files.deployed_folders import files_of, kept_folders, mounted_folders, stack_configs
 from swarm_manager.core.project_files.stored_files import inner_path
@@ -21,10 +22,6 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 Place = SentFolder.Place
-
-
-class FilesError(Exception):
-    """The deploy is refused. The text is a sentence with a remedy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +82,18 @@ class Draft:
         return sorted(paths)
 
     def store(self, files: SentFiles, target: str) -> list[str]:
-        """Add the parts of an archive to the deploy, and return their names. Raises FilesError."""
+        """Add the parts of an archive to the deploy, and return their names. Raises FolderError."""
         archive = files.archive()
         if not fits(archive):
-            raise FilesError(
+            raise FolderError(
                 f"With the deployed files that this checkout lacks, {target} exceeds {MAX_ARCHIVE_BYTES // 2**20} MiB "
-                f"or {MAX_ARCHIVE_ENTRIES:,} files; send fewer, or remove deployed ones with --overwrite-files=PATH."
+                f"or {MAX_ARCHIVE_ENTRIES:,} files",
+                Remedy(
+                    action="Send fewer files, or remove deployed ones.",
+                    cli="send fewer, or remove deployed ones with --overwrite-files=PATH",
+                    rpc="DeployStack",
+                    field="overwrite_files",
+                ),
             )
         parts = list(split(archive, self.request.name))
         self.new_parts.update((part.annotations.name, part) for part in parts)

@@ -16,9 +16,10 @@ from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Mount
 
 from swarm_manager.core.data.project_folders import has_volume
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
-from swarm_manager.core.project_files.draft import Draft, FilesError, mount_at
+from swarm_manager.core.project_files.draft import Draft, mount_at
 from swarm_manager.core.project_files.stored_files import copies_at
 from swarm_manager.core.project_files.uploads import unclaimed_upload
 
@@ -26,7 +27,7 @@ _HOW_TO_SEND = "Build such files into the image if they change with releases; 's
 
 
 def decide_large_folders(draft: Draft, survey: Survey) -> None:
-    """Take the offered mounts, unless the folder is to be a path on the nodes. Raises FilesError."""
+    """Take the offered mounts, unless the folder is to be a path on the nodes. Raises FolderError."""
     offered = (folder for folder in draft.request.sent_folders if folder.node_path)
     for folder in sorted(offered, key=lambda folder: folder.node_path):
         if any(wanted.service in draft.containers for wanted in folder.partial_mounts):
@@ -56,8 +57,8 @@ def _refuse_missing_paths(draft: Draft, survey: Survey) -> None:
                 continue
             is_same = is_volume_for(folder, bind.source) or folder.endswith(path_digest("."))
             if is_same and has_volume(draft.view, folder) and not _is_on_a_node(draft, survey, bind.source):
-                remedy = "move its large files into the image" if draft.request.sent_folders else "upgrade swarm-cli"
-                raise FilesError(
+                remedy = "move its large files into the image" if draft.request.sent_folders else "upgrade the client"
+                raise FolderError(
                     f"{bind.source} cannot be sent and no node has it, so service {service} would lose sight of its "
                     f"data at {bind.target}; {remedy}."
                 )
@@ -167,7 +168,7 @@ class _LargeFolder:
         for path in self._draft.take_overwrites(place.target for place in self._places):
             is_tracked = path in self._listed.entries and self._listed.entries[path].git == TRACKED
             if path != ALL_NAMED and is_within(path, left_out) and not is_tracked:
-                raise FilesError(
-                    f"{shown_path(self._folder.node_path, path)} is not sent, so it cannot overwrite anything. "
-                    f"{_HOW_TO_SEND}"
+                raise FolderError(
+                    f"{shown_path(self._folder.node_path, path)} is not sent, so it cannot overwrite anything; "
+                    "build it into the image, or restore the volume from an archive."
                 )

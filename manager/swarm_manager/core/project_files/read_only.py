@@ -33,7 +33,7 @@ from swarm_manager.core.state.objects import copy_of
 
 
 def release_read_only_folders(draft: Draft, writable: Container[str]) -> None:
-    """Give the services their next copies of all other folders. Raises FilesError."""
+    """Give the services their next copies of all other folders. Raises FolderError."""
     for folder in draft.request.sent_folders or _recorded_folders(draft):
         for place in () if folder.name in writable else draft.places_of(folder):
             _release_copies(draft, folder, place)

@@ -10,8 +10,9 @@ from swarm_api.kinds import SERVICE
 from swarm_api.spec._sent_files import ALL_NAMED
 
 from swarm_manager.core.data.project_folders import knows_checkouts
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.project_files.draft import Draft, FilesError
+from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.earlier_clients import keep_features_of_0_5
 from swarm_manager.core.project_files.large_folders import decide_large_folders
 from swarm_manager.core.project_files.read_only import release_read_only_folders
@@ -21,7 +22,7 @@ M = TypeVar("M", bound=Message)
 
 
 def release_files(draft: Draft, survey: Survey) -> None:
-    """Complete the draft. Raises FilesError."""
+    """Complete the draft. Raises FolderError."""
     request = draft.request
     if not knows_checkouts(draft.view):
         return
@@ -31,7 +32,7 @@ def release_files(draft: Draft, survey: Survey) -> None:
     writable = release_writable_folders(draft)
     release_read_only_folders(draft, writable)
     if unused := sorted(draft.unused_paths - {ALL_NAMED}):
-        raise FilesError(
+        raise FolderError(
             f"{unused[0]} cannot be overwritten, because this deploy sends no files there; name a path that a "
             "container has in a folder of the project."
         )

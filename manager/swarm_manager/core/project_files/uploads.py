@@ -10,9 +10,10 @@ from swarm_api.objects_pb2 import Service, Volume
 
 from swarm_manager.core.data.claims import Claim, add_claim
 from swarm_manager.core.data.copies import copies_of, folder_copies_by_age, place_of, records_of
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
-from swarm_manager.core.project_files.draft import Draft, FilesError
+from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -28,7 +29,7 @@ def unclaimed_upload(view: View, folder: str) -> Volume | None:
 
 
 def due_uploads(draft: Draft, after: View, survey: Survey) -> Iterator[FolderUpload]:
-    """Yield what has to be uploaded, each to a node where its services can run. Raises FilesError."""
+    """Yield what has to be uploaded, each to a node where its services can run. Raises FolderError."""
     for folder, is_whole in draft.uploads:
         names = sorted({wanted.service for wanted in folder.partial_mounts})
         tasks = [first_task(service) for name in names if (service := after.named(SERVICE, name))]
@@ -38,7 +39,7 @@ def due_uploads(draft: Draft, after: View, survey: Survey) -> Iterator[FolderUpl
             needed.update(node_id for node_id in survey if mount.source in survey[node_id].paths)
         ranked = NodeChooser(after, survey).ranked(tasks, Pulls(needed, Counter()))
         if not ranked:
-            raise FilesError(f"There is no node to upload {folder.node_path} to; add one, and deploy again.")
+            raise FolderError(f"There is no node to upload {folder.node_path} to; add one, and deploy again.")
         node = after.name_of_node(ranked[0])
         draft.findings.reminders.append(f"The data in {folder.node_path} are uploaded to {node} first.")
         yield FolderUpload(folder=folder.name, volume=_volume_name(folder.name), node=node, is_whole=is_whole)

@@ -12,9 +12,10 @@ from swarm_api.text._file_names import shown_path
 
 from swarm_manager.core.data.project_folders import has_volume, volume_mounts
 from swarm_manager.core.data.unapplied_files import files_not_applied
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files import sentences
-from swarm_manager.core.project_files.draft import Draft, FilesError, Place, WrittenRelease, fits, mount_at
+from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
 from swarm_manager.core.project_files.stored_files import empty_checkout, read_files, with_listing
 from swarm_manager.core.state.members import members_of
@@ -22,7 +23,7 @@ from swarm_manager.core.state.objects import copy_of, is_live
 
 
 def release_writable_folders(draft: Draft) -> set[str]:
-    """Complete the draft, and return the names of the folders that are writable. Raises FilesError."""
+    """Complete the draft, and return the names of the folders that are writable. Raises FolderError."""
     request = draft.request
     asked: dict[str, list[FolderMount]] = defaultdict(list)
     for wanted in request.folder_mounts:
@@ -157,7 +158,7 @@ class _Folder:
             mounts = (mount for mount in service.spec.task.container.mounts if not mount.read_only)
             is_running = any(map(is_live, draft.view.tasks_of_service(service.id).values()))
             if is_running and self._name in map(folder_of_mount, mounts):
-                raise FilesError(
+                raise FolderError(
                     f"Service {name_of(service)} may have the files open that would be overwritten; deploy it too, or "
                     "stop it first."
                 )
