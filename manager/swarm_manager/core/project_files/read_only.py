@@ -18,6 +18,7 @@ from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
 
+from swarm_manager.core.orchestrate.start_order import blocking_service
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
@@ -107,7 +108,8 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
 def _serving_container(draft: Draft, name: str) -> ContainerSpec:
     """A failed release has taken its files with it."""
     service = draft.view.named(SERVICE, name) or Service()
-    earlier = oldest_held(service) if service.update_status.failed else None
+    has_failed = service.update_status.failed or blocking_service(draft.view, service) is not None
+    earlier = oldest_held(service) if has_failed else None
     return (earlier or service).spec.task.container
 
 
