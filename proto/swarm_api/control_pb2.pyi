@@ -4847,12 +4847,15 @@ class SentFolder(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     NODE_PATH_FIELD_NUMBER: _builtins.int
     PARTIAL_MOUNTS_FIELD_NUMBER: _builtins.int
+    UPLOAD_ID_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """that of the volume which would stand for it"""
     node_path: _builtins.str
     """If the specs bind the path on the nodes because it cannot be sent whole: that path, and the mounts with the rest.
     A mount without a `project_folder` stands for read-only copies.
     """
+    upload_id: _builtins.str
+    """a new id, once the client has carried out the `FolderUpload` of this deploy"""
     @_builtins.property
     def places(self) -> _containers.RepeatedCompositeFieldContainer[Global___SentFolder.Place]: ...
     @_builtins.property
@@ -4869,10 +4872,11 @@ class SentFolder(_message.Message):
         name: _builtins.str = ...,
         node_path: _builtins.str = ...,
         partial_mounts: _abc.Iterable[Global___FolderMount] | None = ...,
+        upload_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places", "upload_id", b"upload_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4888,6 +4892,8 @@ class FolderUpload(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     IS_WHOLE_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     folder: _builtins.str
     """a `SentFolder.name`"""
     volume: _builtins.str
@@ -4895,6 +4901,10 @@ class FolderUpload(_message.Message):
     """its name"""
     is_whole: _builtins.bool
     """all of the folder; otherwise only what its archive leaves out"""
+    replaces: _builtins.bool
+    """the volume has data, so the stream needs an `upload_id`"""
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     def __init__(
         self,
         *,
@@ -4902,10 +4912,12 @@ class FolderUpload(_message.Message):
         volume: _builtins.str = ...,
         node: _builtins.str = ...,
         is_whole: _builtins.bool = ...,
+        paths: _abc.Iterable[_builtins.bytes] | None = ...,
+        replaces: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "is_whole", b"is_whole", "node", b"node", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "is_whole", b"is_whole", "node", b"node", "paths", b"paths", "replaces", b"replaces", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

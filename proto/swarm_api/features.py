@@ -16,6 +16,7 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 #: This release's new requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.overwrite_files": "Overwriting the files of a written folder",
+    "RestoreVolumeRequest.upload_id": "Overwriting the large files of a written folder",
     "BackupVolumeRequest.removed": "Getting back the files that a deploy has removed",
 }
 

@@ -1864,6 +1864,7 @@ class Service(_message.Message):
     AUTOSCALED_FIELD_NUMBER: _builtins.int
     FILE_OVERWRITE_FIELD_NUMBER: _builtins.int
     FOLDER_VERSIONS_FIELD_NUMBER: _builtins.int
+    LARGE_FILES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1955,6 +1956,8 @@ class Service(_message.Message):
 
     @_builtins.property
     def folder_versions(self) -> Global___FolderVersions: ...
+    @_builtins.property
+    def large_files(self) -> Global___LargeFiles: ...
     def __init__(
         self,
         *,
@@ -1992,14 +1995,37 @@ class Service(_message.Message):
         autoscaled: Global___Autoscaled | None = ...,
         file_overwrite: Global___FileOverwrite | None = ...,
         folder_versions: Global___FolderVersions | None = ...,
+        large_files: Global___LargeFiles | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class LargeFiles(_message.Message):
+    """The paths in a service's containers at which its latest deploy had changes that were too large for it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NOT_APPLIED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        not_applied: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["not_applied", b"not_applied"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LargeFiles: _TypeAlias = LargeFiles  # noqa: Y015
 
 @_typing.final
 class Autoscaled(_message.Message):

@@ -1280,22 +1280,52 @@ class Checkout(_message.Message):
         PATH_FIELD_NUMBER: _builtins.int
         REASON_FIELD_NUMBER: _builtins.int
         IS_DATA_FIELD_NUMBER: _builtins.int
+        STAMP_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         """as that of an entry"""
         reason: _builtins.str
         """for people: "is too large" """
         is_data: _builtins.bool
         """it is uploaded when the folder first comes to the cluster"""
+        stamp: _builtins.str
+        """of data: a digest of the names, sizes and times of their files"""
         def __init__(
             self,
             *,
             path: _builtins.bytes = ...,
             reason: _builtins.str = ...,
             is_data: _builtins.bool = ...,
+            stamp: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_data", b"is_data", "path", b"path", "reason", b"reason"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_data", b"is_data", "path", b"path", "reason", b"reason", "stamp", b"stamp"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Upload(_message.Message):
+        """Data that were left out, and have come to the folder's volume by a stream."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        STAMP_FIELD_NUMBER: _builtins.int
+        ID_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        stamp: _builtins.str
+        id: _builtins.str
+        """set if they wait next to the volume, to replace what it has at the path"""
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            stamp: _builtins.str = ...,
+            id: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1308,6 +1338,7 @@ class Checkout(_message.Message):
     IS_SOLE_FIELD_NUMBER: _builtins.int
     PREDECESSOR_FIELD_NUMBER: _builtins.int
     EMPTY_SUBMODULES_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
     has_git: _builtins.bool
@@ -1328,6 +1359,10 @@ class Checkout(_message.Message):
     def empty_submodules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """they are not checked out; the paths are as those of entries"""
 
+    @_builtins.property
+    def uploads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.Upload]:
+        """set by the manager: the latest one of each path"""
+
     def __init__(
         self,
         *,
@@ -1340,10 +1375,11 @@ class Checkout(_message.Message):
         is_sole: _builtins.bool = ...,
         predecessor: _builtins.str = ...,
         empty_submodules: _abc.Iterable[_builtins.bytes] | None = ...,
+        uploads: _abc.Iterable[Global___Checkout.Upload] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty_submodules", b"empty_submodules", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty_submodules", b"empty_submodules", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,18 +27,24 @@ class VolumeChunk(_message.Message):
 
     PARTS_FIELD_NUMBER: _builtins.int
     IS_LAST_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_FIELD_NUMBER: _builtins.int
     is_last: _builtins.bool
     @_builtins.property
     def parts(self) -> _containers.RepeatedCompositeFieldContainer[Global___FilePart]: ...
+    @_builtins.property
+    def set_aside(self) -> _containers.RepeatedCompositeFieldContainer[Global___FilePart]:
+        """only in a move: the files that deploys have removed or overwritten"""
+
     def __init__(
         self,
         *,
         parts: _abc.Iterable[Global___FilePart] | None = ...,
         is_last: _builtins.bool = ...,
+        set_aside: _abc.Iterable[Global___FilePart] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_last", b"is_last", "parts", b"parts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_last", b"is_last", "parts", b"parts", "set_aside", b"set_aside"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -307,6 +313,7 @@ class RestoreVolumeRequest(_message.Message):
     REPLACE_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
+    UPLOAD_ID_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """this and all but the chunk: in the first request"""
@@ -316,6 +323,8 @@ class RestoreVolumeRequest(_message.Message):
     """else the volume has to be empty"""
     privileged: _builtins.bool
     """set by the manager: files may have attributes that only a privileged container can set"""
+    upload_id: _builtins.str
+    """the files wait next to the volume for the deploy that names this id"""
     source: _builtins.str
     """the node of the copy to replace; needed if several are out of reach"""
     @_builtins.property
@@ -328,11 +337,12 @@ class RestoreVolumeRequest(_message.Message):
         replace: _builtins.bool = ...,
         chunk: Global___VolumeChunk | None = ...,
         privileged: _builtins.bool = ...,
+        upload_id: _builtins.str = ...,
         source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "source", b"source", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "source", b"source", "upload_id", b"upload_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

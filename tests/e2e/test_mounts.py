@@ -86,6 +86,9 @@ def test_a_large_folder_that_no_node_has_is_uploaded_once(swarm: Swarm, hosts: l
     script = "cd /all/uploads; sha256sum < rows; stat -c %Y rows; readlink latest"
     seen = swarm.cli("exec", "large_backup", "sh", "-c", script).stdout.split()
     assert seen == [sha256(rows).hexdigest(), "-", "1580000000", "rows"]
+    up[4] += " --overwrite-files=/uploads"
+    hosts[0].run(up, timeout_s=120)
+    assert sha256(rows[::-1]).hexdigest() in swarm.cli("exec", "large_backup", "sh", "-c", script).stdout
 
 
 @pytest.fixture

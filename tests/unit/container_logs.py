@@ -9,11 +9,14 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, NodeUsage, ReadLogsRequest, ReadLogsResponse
 from swarm_api.log_drain_pb2 import NodeLogDrain
 from swarm_api.node_volumes_pb2 import MountSources, PreviewFilesRequest
+from swarm_api.volumes_pb2 import RestoreVolumeRequest
 from swarm_manager.errors import ManagerError
 from swarm_worker.logs.listing import LIST_KEPT_LOGS, LogListing
 from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.rpc.file_previews import preview
 from swarm_worker.rpc.log_search import matching_lines
+from swarm_worker.volumes.staging import Staging
+from swarm_worker.volumes.uploaded_files import keep_upload
 
 from tests.unit.engines_with_images import EnginesWithImages
 
@@ -104,6 +107,10 @@ class LoggingNodes:
             folder = self.volume_folder and self.volume_folder(node_id, asked.volume)
             yield preview(folder, asked).SerializeToString() if folder else b""
             return
+        if method == "RestoreVolume":
+            await self._restore(node_id, requests)
+            yield b""
+            return
         if method == "ReadLogDrain":
             yield NodeLogDrain(state="sending", progress={"sent_lines": 7}).SerializeToString()
             return
@@ -131,6 +138,16 @@ class LoggingNodes:
                 yield part
         elif node_id in self.kept:
             await asyncio.Event().wait()
+
+    async def _restore(self, node_id, requests):
+        first = RestoreVolumeRequest.FromString(await anext(requests))
+        staging = Staging(self.volume_folder(node_id, first.volume), "restoring")
+        async for request in requests:
+            staging.write(RestoreVolumeRequest.FromString(request).chunk)
+        if first.upload_id:
+            keep_upload(staging, first.upload_id)
+        else:
+            staging.publish()
 
     async def _frames(self, read: LogRead) -> AsyncIterator[bytes]:
         sent = 0

@@ -7,7 +7,7 @@ An interrupted deploy continues with the parts that are missing.
 from collections.abc import Iterable
 from functools import partial
 
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, KeptFolder
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, FolderUpload, KeptFolder
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG
 from swarm_api.objects_pb2 import Config
@@ -18,16 +18,22 @@ from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.writes import Decide, rehearse, write
 from swarm_manager.core.project_files.deployed_folders import record_of
 from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.errors import RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 
-async def store_parts(store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse]) -> None:
-    """Commit the parts that the deploy would create, unless it would be refused."""
+async def store_parts(
+    store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse]
+) -> FolderUpload | None:
+    """Commit the parts that the deploy would create, or return what its client has to upload first.
+
+    Raises ManagerError if the deploy would be refused.
+    """
     is_repeated = store.snapshot.requests.get(request.request_id) is not None
     may_have_parts = request.sent_folders or request.is_before_0_5 or any(map(is_part, request.configs))
     if request.dry_run or is_repeated or not may_have_parts:
-        return
+        return None
     parts: list[ConfigSpec] = []
 
     def collect(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
@@ -36,9 +42,22 @@ async def store_parts(store: Store, request: DeployStackRequest, decide: Decide[
         parts.extend(filter(is_part, created))
         return response
 
-    await rehearse(store, collect)
+    response = await rehearse(store, collect)
+    if response.HasField("upload"):
+        return response.upload if request.can_upload else None
     for part in parts:
         await write(store, part, DeployStackResponse, partial(_create, part))
+    return None
+
+
+def after_uploads(
+    decide: Decide[DeployStackResponse], snapshot: Snapshot, changes: ChangeSetBuilder
+) -> DeployStackResponse:
+    """Decide the deploy, and refuse it if a service would start without its data."""
+    response = decide(snapshot, changes)
+    if response.HasField("upload"):
+        raise RefusedError(f"The data for {response.upload.folder} have not been uploaded; deploy again.")
+    return response
 
 
 def _create(part: ConfigSpec, snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:

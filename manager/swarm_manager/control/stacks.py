@@ -44,15 +44,15 @@ from swarm_api.spec.modes import is_job, mode_of
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
+from swarm_api.text._file_names import shortened
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control import follow_checks, permitted, stack_history
-from swarm_manager.control.archive_parts import keep_folders, store_parts
+from swarm_manager.control.archive_parts import after_uploads, keep_folders, store_parts
 from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.budget_checks import held_updates
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.data_objects import new_data_object, require_comparison
-from swarm_manager.control.folder_uploads import after_uploads, due_upload
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
@@ -148,9 +148,8 @@ class StackRpcs(PreparingServicer):
             follow_checks.record_attempt(snapshot, changes)
             return response
 
-        if (upload := await due_upload(self._store, request, decide)) is not None:
+        if (upload := await store_parts(self._store, prepared.request, decide)) is not None:
             return DeployStackResponse(upload=upload)
-        await store_parts(self._store, prepared.request, decide)
         deployed = await self._deploy(request, partial(after_uploads, decide))
         notes = [remark_of(warning) for warning in warnings if isinstance(warning, Note)]
         for remark in deployed.remarks:
@@ -256,6 +255,7 @@ class Deployment:
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
         self._pair_releases()
+        self._note_large_files()
         stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)
@@ -485,6 +485,20 @@ class Deployment:
         changed = copy_of(service)
         changed.file_overwrite.CopyFrom(consent)
         return changed
+
+    def _note_large_files(self) -> None:
+        """Let `status` name the changes that are too large for this deploy."""
+        written = {name_of(service): service for service in _written_services(self._changes)}
+        for name in (spec.annotations.name for spec in self._request.services):
+            service = written.get(name) or self._before.named(SERVICE, name)
+            paths = shortened(self._mounts.files.too_large[name])
+            if service is None or service.large_files.not_applied == paths:
+                continue
+            noted = copy_of(service)
+            noted.ClearField("large_files")
+            if paths:
+                noted.large_files.not_applied.extend(paths)
+            self._changes.amend(noted)
 
     def _pair_releases(self) -> None:
         """Let the deployed services start with their dependencies as this request has them."""

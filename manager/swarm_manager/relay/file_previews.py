@@ -118,7 +118,7 @@ def _notes(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -
         if paths:
             yield (
                 f"Files that are {fate}: {sentences.names(target, _paths(release, paths))}. "
-                f"'swarm-cli volume backup --removed {volume} FILE' gets them back, until the volume moves."
+                f"'swarm-cli volume backup --removed {volume} FILE' gets them back."
             )
     if lacking := [path for path in _paths(release, answer.kept) if not is_within(path, release.files.left_out)]:
         yield sentences.kept(target, lacking)

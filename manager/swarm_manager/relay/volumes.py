@@ -103,7 +103,8 @@ class VolumeDataRpcs:
         if cluster_version(view.cluster) < Release(0, 3):  # a leader of 0.2 cannot record another place
             node_with_data(view, volume, first.node, "--node")
         place = restore_place(view, volume, first.node, first.source)
-        refuse_used_volume(view, volume, [place.node_id])
+        if not first.upload_id:
+            refuse_used_volume(view, volume, [place.node_id])
         first.volume, first.privileged = name_of(volume), may_be_privileged(view, name_of(volume))
         relayed = self._nodes.call(place.node_id, "RestoreVolume", serialized(first, requests), open_stream().over)
         async with self._audit.recorded(volume, verb="restore"), aclosing(relayed) as answers:
@@ -112,7 +113,7 @@ class VolumeDataRpcs:
             view = await self._store.catch_up()
             if view.volumes.get(volume.id, volume).move.id != volume.move.id:
                 raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
-            if cluster_version(view.cluster) < Release(0, 3):
+            if first.upload_id or cluster_version(view.cluster) < Release(0, 3):
                 return RestoreVolumeResponse()
             return RestoreVolumeResponse(warnings=(await self._record(first.volume, place)).warnings)
 

@@ -8,7 +8,7 @@ or the folder is not.
 import os
 import posixpath
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,6 +27,7 @@ from swarm_api.spec._sent_files import (
     Entry,
     database_of,
     is_of_git,
+    stamp_of,
 )
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES
 from swarm_api.types_pb2 import Checkout, FileArchive, GitState
@@ -173,10 +174,22 @@ class FolderListing:
             is_installed = bool(path) and self._is_installed_here(path)
             reason = "is installed for this computer" if is_installed else piece.obstacle
             journals = (path + ending for ending in JOURNAL_ENDINGS if path + ending in piece.entries)
+            is_data = path != GIT_FOLDER and not is_installed
             for left_out in (path, *journals):
-                is_data = path != GIT_FOLDER and not is_installed
-                listing.checkout.left_out.add(path=os.fsencode(left_out), reason=reason, is_data=is_data)
+                stamp = stamp_of(self._versions(self._source / left_out)) if is_data else ""
+                listing.checkout.left_out.add(path=os.fsencode(left_out), reason=reason, is_data=is_data, stamp=stamp)
         return listing
+
+    def _versions(self, top: Path) -> Iterator[tuple[str, int, int]]:
+        """Yield the name, size and time of each file at or below a path."""
+        files = [top] if self._files.is_file(top) else []
+        for inner, folders, names in self._files.walk(top):
+            folders[:] = [name for name in folders if name != BYTECODE_FOLDER]
+            files += (Path(inner, name) for name in names)
+        for file in files:
+            with suppress(OSError):
+                modified_ns = self._disk.modified_ns(file) if self._disk else 0
+                yield str(file).removeprefix(str(top)), self._files.size(file), modified_ns
 
     def _is_installed_here(self, folder: str) -> bool:
         """Say whether a subfolder of this one links to a program of this computer, as in a virtual environment."""

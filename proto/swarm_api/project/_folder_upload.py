@@ -10,6 +10,7 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.compose import ComposeError
 from swarm_api.control_pb2 import FolderUpload, SentFolder
+from swarm_api.ids import new_id
 from swarm_api.project.progress import Event, Progress
 from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import LIST_NAME, SentFiles, is_within
@@ -22,9 +23,12 @@ _KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 
 
 def upload_folder(client: Client, folder: SentFolder, order: FolderUpload, progress: Progress) -> None:
-    """Fill the volume with all of the data, or none. Raises ComposeError and the client's errors."""
+    """Send all of the data or none, and note that in `folder`. Raises ComposeError and the client's errors."""
+    folder.upload_id = new_id()
+    upload_id = folder.upload_id if order.replaces else ""
+    request = RestoreVolumeRequest(volume=order.volume, node=order.node, upload_id=upload_id)
     try:
-        _send(client, _Reader(folder, is_whole=order.is_whole), order, progress)
+        _send(client, _Reader(folder, order), request, progress)
     except OSError as error:
         raise ComposeError(
             f"{error.filename or folder.node_path} cannot be read ({error.strerror}), so nothing was deployed; deploy "
@@ -35,10 +39,9 @@ def upload_folder(client: Client, folder: SentFolder, order: FolderUpload, progr
         raise StreamBrokenError(text) from error
 
 
-def _send(client: Client, reader: "_Reader", order: FolderUpload, progress: Progress) -> None:
+def _send(client: Client, reader: "_Reader", request: RestoreVolumeRequest, progress: Progress) -> None:
     total = size(reader.total_bytes)
-    progress(Event("step", f"Uploading {reader.names} ({total}) to {order.node}, where its services will stay"))
-    request = RestoreVolumeRequest(volume=order.volume, node=order.node)
+    progress(Event("step", f"Uploading {reader.names} ({total}) to {request.node}, where its services will stay"))
     with ThreadPoolExecutor(1, "upload") as pool:  # progress is reported on the caller's thread
         sending = pool.submit(client.volumes.restore, request, chunks_of(reader.parts()))
         try:
@@ -47,19 +50,19 @@ def _send(client: Client, reader: "_Reader", order: FolderUpload, progress: Prog
         finally:
             reader.is_cancelled = True
     sending.result()
-    progress(Event("step", f"Uploaded {total} into the volume {order.volume}"))
+    progress(Event("step", f"Uploaded {total} for the volume {request.volume}"))
 
 
 class _Reader:
     """Reads the data as they were at one moment, with their owners, times and links."""
 
-    def __init__(self, folder: SentFolder, *, is_whole: bool) -> None:
+    def __init__(self, folder: SentFolder, order: FolderUpload) -> None:
         self._root = Path(folder.node_path)
         left_out = {os.fsdecode(item.path): item.is_data for item in folder.listing.checkout.left_out}
-        self._wanted = {""} if is_whole else set(filter(left_out.get, left_out))
+        self._wanted = set(map(os.fsdecode, order.paths))
         self._parents = {parent for path in self._wanted for parent in parents_of(path)}
         self._skipped = {LIST_NAME, *(path for path, is_data in left_out.items() if not is_data)}
-        if not is_whole:  # a node would take them for a container's files
+        if not order.is_whole:  # a node would take them for a container's files
             self._skipped |= {
                 path for path, entry in SentFiles.of(folder.listing).entries.items() if not entry.is_folder
             }

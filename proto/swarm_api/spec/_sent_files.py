@@ -53,6 +53,11 @@ def entry_digest(path: str, entry: Entry) -> str:
     return entry.digest or file_digest(path, entry.data)
 
 
+def stamp_of(files: Iterable[tuple[object, ...]]) -> str:
+    """Return a digest of what is known of some files without reading them, such as their names, sizes and times."""
+    return sha256("".join(sorted(map(ascii, files))).encode()).hexdigest()[:20]
+
+
 def is_database(entry: Entry | None) -> bool:
     """Say whether the entry is an SQLite database."""
     return entry is not None and not entry.link_target and entry.data.startswith(SQLITE_HEADER)
@@ -127,6 +132,11 @@ class SentFiles:
     def left_out(self) -> frozenset[str]:
         """The paths that the checkout has, and could not send."""
         return frozenset(os.fsdecode(item.path) for item in self.facts.left_out)
+
+    @property
+    def uploads(self) -> dict[str, Checkout.Upload]:
+        """The data that have come by a stream, by their paths."""
+        return {os.fsdecode(upload.path): upload for upload in self.facts.uploads}
 
     @cached_property
     def folders_with_files(self) -> frozenset[str]:

@@ -25,6 +25,7 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "VolumeChunk.set_aside",  # only nodes send it
     "DeployStackRequest.sent_folders",  # the request is complete without them
     "DeployStackRequest.can_upload",  # a large folder stays a path on the nodes
     "DeployStackRequest.is_before_0_5",  # only the manager sets it

@@ -2,7 +2,6 @@
 
 import os
 import sys
-from contextlib import closing
 
 import pytest
 from swarm_api.client.errors import ClientError
@@ -10,35 +9,21 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.selection import selected
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.project import deploy
-from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.types_pb2 import TASK_STATE_FAILED
-from swarm_manager.core.overview.project_files import file_problems
 
-from tests.unit.project_folders.world import BROKEN, DATABASE, World, change, files_in, is_unchanged
+from tests.unit.project_folders.world import (
+    BROKEN,
+    DATABASE,
+    change,
+    is_unchanged,
+    make_large,
+    problems,
+    set_aside,
+)
 
 pytestmark = pytest.mark.long
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it gives files to other users")
 written_or_not = pytest.mark.parametrize("written", [{}, {"log": "line"}], ids=["unwritten", "written"])
-
-
-@pytest.fixture
-def world(tmp_path_factory):
-    with closing(World(tmp_path_factory.mktemp("world"))) as made:
-        yield made
-
-
-def problems(world):
-    return {one.kind: one.reason for one in file_problems(world.cluster.snapshot, world.cluster.service("shop_web"))}
-
-
-def set_aside(world):
-    return {path.partition("/")[2]: text for path, text in files_in(world.folder().with_name("removed")).items()}
-
-
-def make_large(path):
-    path.parent.mkdir(exist_ok=True)
-    path.touch()
-    os.truncate(path, MAX_ARCHIVE_BYTES + 1)
 
 
 @written_or_not

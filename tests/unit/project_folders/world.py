@@ -11,7 +11,9 @@ from swarm_api.compose.load import load
 from swarm_api.control_pb2 import RemoveStackRequest, StackChange
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.project import deploy
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarm_manager.core.overview.project_files import file_problems
 from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, may_be_deleted
@@ -20,6 +22,7 @@ from tests.unit.core.simulated import FakeWorker, report
 from tests.unit.served_cluster import ServedCluster, Server, on_loop
 
 DATABASE = "SQLite format 3\0"
+LARGE = "too large for a deploy"
 BROKEN = "no task starts with this file"
 
 
@@ -38,8 +41,12 @@ def change(folder, files):
 
 def files_in(folder):
     paths = (path for path in folder.rglob("*") if path.is_file() and ".git" not in path.parts)
-    wanted = (path for path in paths if path.name not in (LIST_NAME, ".gitignore", "compose.yaml"))
-    return {str(path.relative_to(folder)): path.read_text() for path in wanted}
+    wanted = (path for path in paths if path.name not in (LIST_NAME, ".gitignore", "compose.yaml", "exchange.json"))
+    return {str(path.relative_to(folder)): _text_of(path) for path in wanted}
+
+
+def _text_of(file):
+    return LARGE if file.stat().st_size > MAX_ARCHIVE_BYTES else file.read_text()
 
 
 def is_unchanged(response):
@@ -174,3 +181,17 @@ class World:
 
     def not_applied(self):
         return {path for task in self.cluster.running("shop_web") for path in task.status.container.unsent_files}
+
+
+def problems(world):
+    return {one.kind: one.reason for one in file_problems(world.cluster.snapshot, world.cluster.service("shop_web"))}
+
+
+def set_aside(world):
+    return {path.partition("/")[2]: text for path, text in files_in(world.folder().with_name("removed")).items()}
+
+
+def make_large(path):
+    path.parent.mkdir(exist_ok=True)
+    path.touch()
+    os.truncate(path, MAX_ARCHIVE_BYTES + 1)

@@ -169,3 +169,11 @@ def test_a_damaged_backup_has_no_last_chunk(source: Path) -> None:
     for damaged in (b"", b"text", whole[:-1], whole[:99_999], flipped, gzip.compress(gzip.decompress(whole)[:99_999])):
         with pytest.raises(DamagedArchiveError, match="is damaged"):
             any(chunk.is_last for chunk in read_archive(io.BytesIO(damaged)))
+
+
+def test_what_deploys_have_set_aside_moves_with_the_volume(source, target):
+    fill(source.with_name("removed"))
+    receive(target, list(frames(source))[:3])
+    resume(source, target)
+    assert described(target.with_name("removed")) == described(source.with_name("removed"))
+    assert described(target) == described(source)

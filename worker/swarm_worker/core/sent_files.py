@@ -119,6 +119,7 @@ class _Merger:
         self._before, self._sent, self._volume = before, sent, volume
         self._release, self._overwrite = release, overwrite
         self._digests = {path: entry_digest(path, entry) for path, entry in sent.entries.items()}
+        self._uploads = sent.uploads
         self._fates: dict[str, Fate] = {}
         self._with_deletions: set[str] = set()
         self._present = cache(volume.digest)
@@ -167,9 +168,13 @@ class _Merger:
         return Fate.APPLY if is_stale_journal or self._has_evidence(database or path) else Fate.HELD
 
     def _is_no_deletion(self, path: str) -> bool:
-        if self._sent.says_nothing_of(path, self._git_state(path)):
+        if self._is_uploaded(path) or self._sent.says_nothing_of(path, self._git_state(path)):
             return True
         return not self._sent.facts.has_git and self._went_with_written_folder(path)
+
+    def _is_uploaded(self, path: str) -> bool:
+        """Say whether the path belongs to a folder that has come by a stream as a whole."""
+        return "" in self._uploads and path not in self._digests and not self._sent.files
 
     def _went_with_written_folder(self, path: str) -> bool:
         """Say whether git never tracked the file as far as we know, and a written folder around it has gone whole."""
@@ -255,7 +260,7 @@ class _Merger:
 
     def _is_asked_for(self, path: str) -> bool:
         database = self._database_of(path) or path
-        if database not in self._digests and is_within(database, self._sent.left_out):
+        if self._is_uploaded(path) or (database not in self._digests and is_within(database, self._sent.left_out)):
             return False
         if ALL_NAMED in self._overwrite and self._is_named(path):
             return True

@@ -39,11 +39,12 @@ from swarm_worker.errors import CallError
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.transfers.disk import require_room
-from swarm_worker.volumes.copying import DamagedError, Receiver, frames
+from swarm_worker.volumes.copying import DamagedError, Receiver, copied_bytes, frames
 from swarm_worker.volumes.own_entries import is_real_folder
-from swarm_worker.volumes.reader import ChangedError, disk_usage, fingerprint, opened, read_folder
+from swarm_worker.volumes.reader import ChangedError, fingerprint, opened, read_folder
 from swarm_worker.volumes.removed_files import removed_files_of
 from swarm_worker.volumes.staging import Staging, clear_noted, sync_file_system
+from swarm_worker.volumes.uploaded_files import keep_upload
 from swarm_worker.volumes.writer import refuse_privileged_attributes
 
 T = TypeVar("T")
@@ -135,9 +136,25 @@ class VolumeRpcs(ContainerRpcs):
         """Replace the files of a volume, or leave it as it is."""
         first = await anext(requests)
         name = first.volume
+        if first.upload_id:
+            await self._take_upload(first, requests)
+            return RestoreVolumeResponse()
         async with self._writing_now(name), self._folder_to_restore(name) as folder:
             await self._replace_files(folder, first, requests)
         return RestoreVolumeResponse()
+
+    async def _take_upload(self, first: RestoreVolumeRequest, requests: AsyncIterator[RestoreVolumeRequest]) -> None:
+        """Keep the files next to the volume, which its tasks go on using."""
+        note = self._paths.restores_dir / f"restoring.{new_id()}"
+        async with self._writing_now(first.volume):
+            staging = Staging((await self._volume(first.volume)).folder, note.name)
+            with explained(first.volume, "written"):
+                try:
+                    await _on_thread(staging.note_as, note)
+                    await _stage(staging, requests, is_privileged=first.privileged)
+                    await _on_thread(keep_upload, staging, first.upload_id)
+                finally:
+                    await _on_thread(clear_noted, note)
 
     async def _replace_files(
         self,
@@ -187,7 +204,7 @@ class VolumeRpcs(ContainerRpcs):
         """Which copy this node has, and its size."""
         folder, copy_id = await self._volume(request.volume)
         with explained(request.volume, "read"):
-            return VolumeCopy(volume=request.volume, id=copy_id, size_bytes=await _on_thread(disk_usage, folder))
+            return VolumeCopy(volume=request.volume, id=copy_id, size_bytes=await _on_thread(copied_bytes, folder))
 
     async def AdmitVolume(self, request: VolumeCopy) -> VolumeCopy:
         """Refuse a copy that this node could not take."""

@@ -35,6 +35,7 @@ from swarm_worker.volumes import sent_list
 from swarm_worker.volumes.folder_files import Access, FolderFiles
 from swarm_worker.volumes.own_entries import is_real_folder
 from swarm_worker.volumes.sent_list import SentList, key_of
+from swarm_worker.volumes.uploaded_files import UploadedFiles
 from swarm_worker.volumes.written_folder import WrittenFolder, merging
 
 _FIRST_ENGINE_WITH_SUBPATHS = 26
@@ -172,7 +173,10 @@ class _Volume:
         is_due = consent.asked_ns > listed.overwritten_ns
         overwrite = paths_to_overwrite(consent.paths, folder_of_mount(self._mount)) if is_due else []
         is_other_release = listed.release != self._release
-        not_applied = WrittenFolder(self._folder, listed, sent).apply(self._release, overwrite, self._is_folder_at)
+        not_applied = []
+        if not self._mount.read_only:  # a reader may start while the writer still has the old data open
+            not_applied += UploadedFiles(self._folder).apply(listed, sent, self._release, self._is_folder_at)
+        not_applied += WrittenFolder(self._folder, listed, sent).apply(self._release, overwrite, self._is_folder_at)
         listed.overwritten_ns = max(listed.overwritten_ns, consent.asked_ns)
         if is_other_release:
             listed.version = self._task.spec_version.index

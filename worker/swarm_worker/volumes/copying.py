@@ -20,7 +20,9 @@ from swarm_api.files.atomic_file import sync_folder, write_private
 from swarm_api.node_volumes_pb2 import CopyCheckpoint
 from swarm_api.volumes_pb2 import VolumeChunk
 
-from swarm_worker.volumes.reader import read_folder
+from swarm_worker.volumes.own_entries import is_real_folder
+from swarm_worker.volumes.reader import disk_usage, read_folder
+from swarm_worker.volumes.removed_files import removed_files_of
 from swarm_worker.volumes.staging import Staging
 
 CHECKPOINT_CHUNKS = 256  # at most 128 MiB
@@ -35,7 +37,7 @@ class DamagedError(OSError):
 def frames(folder: Path, offset: int = 0) -> Generator[bytes]:
     """The frames of a folder.  Those within the first `offset` bytes are empty: they only show that work goes on."""
     digest = b""
-    with closing(read_folder(folder, live=True)) as chunks:  # the move compares fingerprints
+    with closing(_chunks(folder)) as chunks:
         for chunk in chunks:
             content = chunk.SerializeToString()
             digest = _chained(digest, content)
@@ -43,16 +45,31 @@ def frames(folder: Path, offset: int = 0) -> Generator[bytes]:
             offset -= _DIGEST_BYTES + len(content)
 
 
+def _chunks(folder: Path) -> Generator[VolumeChunk]:
+    if is_real_folder(removed_files_of(folder)):
+        with closing(read_folder(removed_files_of(folder), live=True)) as chunks:
+            yield from (VolumeChunk(set_aside=chunk.parts) for chunk in chunks)
+    yield from read_folder(folder, live=True)  # the move compares fingerprints
+
+
+def copied_bytes(folder: Path) -> int:
+    """Return the room that a volume takes, with the files that deploys have set aside."""
+    set_aside = removed_files_of(folder)
+    return disk_usage(folder) + (disk_usage(set_aside) if is_real_folder(set_aside) else 0)
+
+
 class Receiver:
     """One attempt to fill the empty volume whose folder is `data`; it continues where the last one ended."""
 
     def __init__(self, data: Path) -> None:
         self._staging = Staging(data, "incoming")
+        self._set_aside = Staging(removed_files_of(data), "incoming-removed")
         self._note = data.with_name("incoming.progress")
         self.progress = CopyCheckpoint.FromString(self._note.read_bytes() if self._note.exists() else b"")
         self._has_matched = False
         if not self.progress.chunks:
             self._staging.clear()
+            self._set_aside.clear()
 
     def take(self, frame: bytes) -> None:
         """Check a frame and write its files; DamagedError if it does not match."""
@@ -69,6 +86,9 @@ class Receiver:
             chunk = VolumeChunk.FromString(content)  # type: ignore[arg-type]  # any buffer will do
         except DecodeError as error:
             raise OSError(errno.EBADMSG, "the other node sends something else than files") from error
+        if chunk.set_aside:
+            self._set_aside.data.mkdir(0o700, exist_ok=True)
+            self._set_aside.write(VolumeChunk(parts=chunk.set_aside))
         self._staging.write(chunk)
         self._has_matched = True
         self.progress = CopyCheckpoint(
@@ -85,6 +105,7 @@ class Receiver:
         if self._has_matched:
             self._checkpoint()
         if self.progress.is_complete:
+            self._set_aside.publish()
             self._staging.publish()
             self._staging.sync_name()
 

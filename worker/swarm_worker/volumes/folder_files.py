@@ -108,6 +108,17 @@ class FolderFiles:
                     if kind in (stat.S_IFREG, stat.S_IFLNK):
                         yield path
 
+    def children(self, folder: str) -> list[str]:
+        """Return the paths of what lies directly in a folder."""
+        with _opened_folder(self._root, folder) as handle:
+            return [posixpath.join(folder, name) for name in os.listdir(handle)]  # noqa: PTH208 - it is no path
+
+    def status(self, path: str) -> os.stat_result | None:
+        """Return what the file system says of the path itself; None if there is nothing."""
+        with suppress(FileNotFoundError, NotADirectoryError), self._parent_of(path) as (parent, name):
+            return os.stat(name, dir_fd=parent, follow_symlinks=False)
+        return None
+
     def access(self, path: str) -> Access | None:
         """Return the owner and mode of a file or folder; None for a link, and if there is nothing."""
         with suppress(FileNotFoundError, NotADirectoryError), self._parent_of(path) as (parent, name):

@@ -9,6 +9,7 @@ from swarm_api.text._file_names import listed
 from swarm_manager.core.state.snapshot import View
 
 HOW_TO_APPLY = "deploy a checkout with --overwrite-files=PATH for each file; that sets the cluster's version aside"
+HOW_TO_UPLOAD = "deploy with --overwrite-files=PATH; that sets aside all that the cluster has there"
 
 
 def files_not_applied(view: View, service: Service) -> list[str]:

@@ -7,10 +7,11 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.text._file_names import listed
 from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.core.data.copies import copies_of, holds_data, place_of, records_of
-from swarm_manager.core.data.unapplied_files import HOW_TO_APPLY, files_not_applied, why_not_applied
+from swarm_manager.core.data.unapplied_files import HOW_TO_APPLY, HOW_TO_UPLOAD, files_not_applied, why_not_applied
 from swarm_manager.core.state.snapshot import View
 
 _NAMED_COPIES = 5
@@ -19,7 +20,8 @@ _NAMED_COPIES = 5
 def file_problems(view: View, service: Service) -> Iterator[Problem]:
     """Yield a problem if a folder has several copies that differ, and one if changes were not applied."""
     mounts = list(filter(folder_of_mount, service.spec.task.container.mounts))
-    if not mounts:
+    large = service.large_files.not_applied
+    if not (mounts or large):
         return
     splits = (
         ()
@@ -28,15 +30,20 @@ def file_problems(view: View, service: Service) -> Iterator[Problem]:
     )
     if problem := next(filter(None, splits), None):
         yield problem
-    if paths := files_not_applied(view, service):
+    paths = files_not_applied(view, service)
+    reasons = [why_not_applied(paths)] if paths else []
+    if large:
+        reasons.append(f"Your changes to {listed(large)} were not applied, because they do not fit into a deploy.")
+    if reasons:
         yield Problem(
             kind="files_not_applied",
             severity=SEVERITY_WARNING,
             title=f"{name_of(service)} lacks changes to its files",
-            reason=why_not_applied(paths),
+            reason=" ".join(reasons),
             remedy=Remedy(
                 action="Undo your changes or copy the cluster's files into the project, and deploy again.",
-                cli=f"undo your changes to keep the cluster's files, or {HOW_TO_APPLY}",
+                cli="undo your changes or move your copy out of the project to keep the cluster's files, or "
+                f"{HOW_TO_UPLOAD if large else HOW_TO_APPLY}",
             ),
         )
 

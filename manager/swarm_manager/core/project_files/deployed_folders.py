@@ -85,9 +85,12 @@ def folders_to_keep(view: View, stack: str, staying: Iterable[Service]) -> dict[
     kept = {name: folder for name, folder in kept_folders(configs).items() if name not in mounted}
     known = view.named(STACK, stack) or Stack()
     for name, folder in mounted_folders(view, stack).items():
-        if name in mounted or has_volume(view, name) or (files := files_of(folder, configs)) is None:
+        if name in mounted or (files := files_of(folder, configs)) is None:
             continue
-        if any(files.entries[path].git != TRACKED and not is_within(path, [GIT_FOLDER]) for path in files.files):
+        outside_git = (path for path in files.files if files.entries[path].git != TRACKED)
+        has_own_files = any(not is_within(path, [GIT_FOLDER]) for path in outside_git)
+        # Without the stamps of its uploads, the next deploy would name them as not applied.
+        if files.uploads or (has_own_files and not has_volume(view, name)):
             folder.sole_checkout = "" if known.earlier_folders else known.folder
             kept[name] = folder
     return kept

@@ -1,18 +1,18 @@
 """A deploy's request while the steps of this package complete it."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
 from itertools import product
 
-from swarm_api.control_pb2 import DeployStackRequest, FolderMount, KeptFolder, SentFolder
+from swarm_api.control_pb2 import DeployStackRequest, FolderMount, FolderUpload, KeptFolder, SentFolder
 from swarm_api.kinds import STACK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import ALL_NAMED, SentFiles
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_STORED_BYTES, split
 from swarm_api.spec.host_paths import canonical, is_below
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec
-from swarm_api.types_pb2 import FileArchive, Mount, Remedy
+from swarm_api.types_pb2 import Checkout, FileArchive, Mount, Remedy
 
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Findings
@@ -50,11 +50,13 @@ class Draft:
         self.mounted = mounted_folders(view, request.name)
         self.records = kept_folders(self.stored_configs)
         self.deployed = {name: record for name, record in self.records.items() if not record.copies} | self.mounted
-        self.deployed_files = cache(self._read_deployed)
+        self._deployed_files: dict[str, SentFiles | None] = {}
         self.new_parts: dict[str, ConfigSpec] = {}
         self.new_records: dict[str, KeptFolder | None] = {}  #: of read-only folders; None ends one
         self.written: list[WrittenRelease] = []
-        self.uploads: list[tuple[SentFolder, bool]] = []  #: each with whether all of the folder is wanted
+        self.due_uploads: list[tuple[SentFolder, FolderUpload]] = []  #: without their volumes and nodes
+        self.new_uploads: dict[str, list[Checkout.Upload]] = {}  #: by folder
+        self.too_large: dict[str, list[str]] = defaultdict(list)  #: the paths of changes that stay behind, by service
         self.unused_paths = set(request.overwrite_files)
 
     def places_of(self, folder: SentFolder) -> list[Place]:
@@ -113,10 +115,13 @@ class Draft:
     def forget_deployed(self, folder: str) -> None:
         """Go on as if the folder had never been sent."""
         self.deployed.pop(folder, None)
-        self.deployed_files.cache_clear()
+        self._deployed_files.pop(folder, None)
 
-    def _read_deployed(self, folder: str) -> SentFiles | None:
-        return files_of(self.deployed[folder], self.stored_configs) if folder in self.deployed else None
+    def deployed_files(self, folder: str) -> SentFiles | None:
+        """Return the folder's latest release; None if it has none."""
+        if folder in self.deployed and folder not in self._deployed_files:
+            self._deployed_files[folder] = files_of(self.deployed[folder], self.stored_configs)
+        return self._deployed_files.get(folder)
 
 
 def mount_at(container: ContainerSpec, target: str) -> Mount | None:

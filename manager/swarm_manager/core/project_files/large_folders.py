@@ -1,38 +1,60 @@
 """Decides about a folder that does not fit into a deploy: it is a path on the nodes, or its data are uploaded once.
 
-The request binds the path, as release 0.5 does, and offers mounts with the files that do fit.
+The request binds the path, as release 0.5 does, and offers mounts with the files that do fit. A release remembers the
+stamps of its uploads. Data with another stamp are named as not applied, until the user asks to overwrite their path.
 """
 
 import os
 import posixpath
 from collections.abc import Iterable
 
-from swarm_api.control_pb2 import FolderMount, SentFolder
+from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
 from swarm_api.naming import STACK_LABEL
-from swarm_api.spec._sent_files import ALL_NAMED, GIT_FOLDER, IGNORED, TRACKED, SentFiles, is_within
+from swarm_api.spec._sent_files import (
+    ALL_NAMED,
+    GIT_FOLDER,
+    IGNORED,
+    JOURNAL_ENDINGS,
+    TRACKED,
+    SentFiles,
+    database_of,
+    is_within,
+    stamp_of,
+)
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.project_folders import folder_of_mount, is_volume_for, path_digest
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Mount
 
 from swarm_manager.core.data.project_folders import has_volume
+from swarm_manager.core.data.unapplied_files import HOW_TO_UPLOAD
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
 from swarm_manager.core.project_files.draft import Draft, mount_at
+from swarm_manager.core.project_files.sentences import names
 from swarm_manager.core.project_files.stored_files import copies_at
 from swarm_manager.core.project_files.uploads import unclaimed_upload
 
-_HOW_TO_SEND = "Build such files into the image if they change with releases; 'swarm-cli cp -a' adds single ones."
+_WITHOUT_UPLOAD = "make the mount writable, or build the files into the image"
 
 
 def decide_large_folders(draft: Draft, survey: Survey) -> None:
     """Take the offered mounts, unless the folder is to be a path on the nodes. Raises FolderError."""
+    _forget_deleted_uploads(draft)
     offered = (folder for folder in draft.request.sent_folders if folder.node_path)
     for folder in sorted(offered, key=lambda folder: folder.node_path):
         if any(wanted.service in draft.containers for wanted in folder.partial_mounts):
             _LargeFolder(draft, folder, survey).decide()
     _refuse_missing_paths(draft, survey)
+
+
+def _forget_deleted_uploads(draft: Draft) -> None:
+    """Begin again with a folder whose uploaded volume the user has deleted."""
+    for name in list(draft.deployed):
+        is_in_use = has_volume(draft.view, name) and unclaimed_upload(draft.view, name) is None
+        if not is_in_use and (files := draft.deployed_files(name)) is not None and files.uploads:
+            draft.forget_deployed(name)
 
 
 def _node_path_warning(folder: SentFolder) -> str:
@@ -71,6 +93,7 @@ class _LargeFolder:
         self._places = [place for place in draft.places_of(folder) if not place.is_nested]
         self._listed = SentFiles.of(folder.listing)
         self._deployed = draft.deployed_files(folder.name)
+        self._uploaded = self._deployed.uploads if self._deployed else {}
         self._has_volume = has_volume(draft.view, folder.name)
         self._is_on_a_node = _is_on_a_node(draft, survey, folder.node_path)
         self._is_writable = any(wanted.mount.project_folder for wanted in self._offers)
@@ -84,21 +107,68 @@ class _LargeFolder:
         self._warn_of(item for item in self._listed.facts.left_out if item.reason and not item.is_data)
         is_whole = self._is_writable and self._is_one_piece()
         is_first = self._is_writable and not self._has_volume and self._deployed is None
-        if self._has_outgrown_deploys():
-            then = "it is uploaded once, and later changes do not arrive" if is_whole else "the deployed files stay"
+        pieces = self._pieces(is_whole=is_whole)
+        asked = self._asked_for(pieces)
+        if self._has_outgrown_deploys() and not asked:
+            then = "it is uploaded, and later only on request" if is_whole else "the deployed files stay"
             draft.findings.objections.append(f"{self._folder.node_path} cannot be sent whole any more, so {then}.")
             is_first = is_whole
         for wanted in self._offers:
             self._take(wanted, is_whole=is_whole)
-        if is_first and self._data:
-            draft.uploads.append((self._folder, is_whole))
-        elif unclaimed_upload(draft.view, self._folder.name) is not None:
-            if is_whole:
-                draft.forget_deployed(self._folder.name)
-        else:
-            items = [Checkout.LeftOut(reason=self._data[0].reason)] if is_whole else self._data
-            self._refuse_overwrite(items)
-            self._warn_of(items)
+        is_unclaimed = unclaimed_upload(draft.view, self._folder.name) is not None
+        if is_unclaimed and is_whole:
+            draft.forget_deployed(self._folder.name)
+        if is_unclaimed and self._folder.upload_id:
+            is_first = is_whole or self._deployed is None
+        arriving = pieces if is_first else asked
+        if arriving:
+            self._upload(arriving, is_whole=is_whole, replaces=self._has_volume and not is_unclaimed)
+        self._name_as_not_applied([piece for path, piece in pieces.items() if path not in arriving])
+
+    def _pieces(self, *, is_whole: bool) -> dict[str, Checkout.LeftOut]:
+        """Return the data that only an upload can bring, by their paths."""
+        if not is_whole:
+            return {os.fsdecode(item.path): item for item in self._data}
+        small = ((path, self._listed.entries[path].modified_ns) for path in self._listed.files)
+        large = ((item.path, item.stamp) for item in self._data)
+        return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp_of([*small, *large]))}
+
+    def _asked_for(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
+        """Return the pieces to overwrite. That also takes away what containers have added, so each must be named."""
+        paths = set(self._draft.take_overwrites(place.target for place in self._places)) - {ALL_NAMED}
+        for path in sorted(path for path in paths if is_within(path, pieces)):
+            shown = shown_path(self._folder.node_path, path)
+            if path in self._listed.entries and self._listed.entries[path].git == TRACKED:
+                continue
+            if not self._is_writable:
+                raise FolderError(f"{shown} is too large for read-only copies; {_WITHOUT_UPLOAD}.")
+            if path not in pieces or database_of(path, pieces.__contains__) != path:
+                raise FolderError(f"{shown} is a part of data that are only uploaded as a whole; name all of them.")
+        with_journals = {path + ending for path in paths for ending in ("", *JOURNAL_ENDINGS)}
+        return {path: piece for path, piece in pieces.items() if path in with_journals}
+
+    def _upload(self, pieces: dict[str, Checkout.LeftOut], *, is_whole: bool, replaces: bool) -> None:
+        draft, folder = self._draft, self._folder
+        if not (folder.upload_id and self._has_volume):
+            paths = map(os.fsencode, pieces)
+            order = FolderUpload(folder=folder.name, paths=paths, is_whole=is_whole, replaces=replaces)
+            draft.due_uploads.append((folder, order))
+        upload_id = folder.upload_id if replaces else ""
+        uploads = (Checkout.Upload(path=piece.path, stamp=piece.stamp, id=upload_id) for piece in pieces.values())
+        draft.new_uploads[folder.name] = list(uploads)
+        if replaces:
+            draft.findings.notes.append(
+                f"All that the cluster has at {names(self._offers[0].mount.target, pieces)} is set aside, and "
+                "'swarm-cli volume backup --removed VOLUME FILE' gets it back."
+            )
+
+    def _name_as_not_applied(self, pieces: list[Checkout.LeftOut]) -> None:
+        arrived = {(upload.path, upload.stamp) for upload in self._uploaded.values()}
+        changed = [piece for piece in pieces if (piece.path, piece.stamp) not in arrived]
+        self._warn_of(changed)
+        for place in self._places:
+            paths = (shown_path(place.target, os.fsdecode(piece.path)) for piece in changed)
+            self._draft.too_large[place.service].extend(paths)
 
     def _stays_on_nodes(self) -> bool:
         draft, request = self._draft, self._draft.request
@@ -123,7 +193,7 @@ class _LargeFolder:
         is_project = posixpath.basename(listed.facts.path) in (b".", b"..")
         if not self._data or is_project or any(listed.entries[path].git == TRACKED for path in listed.files):
             return False
-        return self._deployed is None or "" in listed.left_out
+        return self._deployed is None or "" in listed.left_out or "" in self._uploaded
 
     def _has_outgrown_deploys(self) -> bool:
         """Say whether files that only deploys have changed would stay behind, other than ignored ones next to code."""
@@ -157,18 +227,9 @@ class _LargeFolder:
         root, target = self._folder.node_path, self._offers[0].mount.target
         for item in items:
             if (path := os.fsdecode(item.path)) != GIT_FOLDER:
-                remedy = f" {_HOW_TO_SEND}" if item.is_data or not path else ""
+                how = HOW_TO_UPLOAD if self._is_writable else _WITHOUT_UPLOAD
+                remedy = f" If you want yours, {how}." if item.is_data else ""
                 self._draft.findings.warnings.append(
                     f"{shown_path(root, path)} {item.reason}, so {shown_path(target, path)} stays as the cluster has "
                     f"it, without any change of yours.{remedy}"
-                )
-
-    def _refuse_overwrite(self, items: Iterable[Checkout.LeftOut]) -> None:
-        left_out = {os.fsdecode(item.path) for item in items}
-        for path in self._draft.take_overwrites(place.target for place in self._places):
-            is_tracked = path in self._listed.entries and self._listed.entries[path].git == TRACKED
-            if path != ALL_NAMED and is_within(path, left_out) and not is_tracked:
-                raise FolderError(
-                    f"{shown_path(self._folder.node_path, path)} is not sent, so it cannot overwrite anything; "
-                    "build it into the image, or restore the volume from an archive."
                 )

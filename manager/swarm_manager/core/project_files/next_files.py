@@ -21,7 +21,7 @@ from swarm_api.spec._sent_files import (
     next_mode,
 )
 from swarm_api.spec.project_folders import is_cache
-from swarm_api.types_pb2 import GitState
+from swarm_api.types_pb2 import Checkout, GitState
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
@@ -81,6 +81,7 @@ class _Successor:
         self._deployed, self._sent, self._terms = deployed, sent, terms
         self._old = deployed.entries
         self._entries = dict(sent.entries)
+        self._new_uploads = sent.uploads
 
     def decide(self) -> NextFiles:
         old, entries = self._old, self._entries
@@ -97,8 +98,8 @@ class _Successor:
         differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
         removed = self._files_among(path for path in differing if path not in entries)
         return NextFiles(
-            SentFiles(entries, self._sent.checkout),
-            is_new=bool(differing),
+            SentFiles(entries, self._with_earlier_uploads()),
+            is_new=bool(differing or self._new_uploads),
             changed=self._files_among(path for path in differing if path in entries),
             removed=removed,
             removed_untracked=[path for path in removed if self._is_only_here(path)],
@@ -106,12 +107,18 @@ class _Successor:
             not_applied=self._files_among(held),
         )
 
+    def _with_earlier_uploads(self) -> Checkout:
+        checkout = copy_of(self._sent.facts)
+        earlier = self._deployed.uploads
+        checkout.uploads.extend(earlier[path] for path in earlier if not is_within(path, self._new_uploads))
+        return checkout
+
     # Files that the checkout lacks
 
     def _is_kept(self, path: str) -> bool:
         sent, terms = self._sent, self._terms
         path = database_of(path, lambda other: is_database(self._old.get(other))) or path
-        if path in sent.entries or self._is_of_repository(path):
+        if path in sent.entries or self._is_of_repository(path) or is_within(path, self._new_uploads):
             return False
         state = self._state(path)
         if sent.facts.is_edit or (state != TRACKED and is_within(path, sent.left_out)):

@@ -70,6 +70,7 @@ def with_listing(files: SentFiles, listing: FileArchive, *, is_sole: bool, has_l
     checkout = Checkout()
     checkout.CopyFrom(listing.checkout)
     checkout.is_sole = is_sole
+    checkout.ClearField("uploads")
     return SentFiles(entries, checkout)
 
 
@@ -78,3 +79,8 @@ def empty_checkout(deployed: SentFiles, listing: FileArchive) -> SentFiles:
     listed = SentFiles.of(listing)
     paths = {"", *listed.entries.keys() - listed.files} & deployed.entries.keys()
     return SentFiles({path: copy_of(deployed.entries[path]) for path in paths})
+
+
+def empty_folder() -> SentFiles:
+    """Return the files of a folder that is uploaded as a whole."""
+    return SentFiles({"": Entry(is_folder=True, mode=_FOLDER_MODE)})

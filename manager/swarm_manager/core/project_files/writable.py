@@ -17,7 +17,7 @@ from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
-from swarm_manager.core.project_files.stored_files import empty_checkout, read_files, with_listing
+from swarm_manager.core.project_files.stored_files import empty_checkout, empty_folder, read_files, with_listing
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, is_live
 
@@ -76,7 +76,8 @@ class _Folder:
     def __init__(self, draft: Draft, described: SentFolder, asked: list[FolderMount]) -> None:
         self._draft, self._described, self._asked = draft, described, asked
         self._name = described.name
-        self._is_written = has_volume(draft.view, self._name)
+        self._uploads = draft.new_uploads.get(self._name, [])
+        self._is_written = has_volume(draft.view, self._name) or bool(self._uploads)
         self._is_sole = draft.is_sole_checkout(self._name)
 
     def decide(self) -> list[FolderMount]:
@@ -95,6 +96,8 @@ class _Folder:
         draft = self._draft
         mounts = self._mounts_of_empty_volume()
         deployed = draft.deployed_files(self._name) if mounts else None
+        if deployed is None and mounts and self._uploads:
+            deployed = empty_folder()
         if deployed is None:
             is_file = self._is_written and any(wanted.mount.volume_subpath for wanted in mounts)
             return mounts if is_file else self._with_first_owner() + self._inner_mounts([], of_plain_volume=False)
@@ -165,12 +168,15 @@ class _Folder:
 
     def _next_files(self, files: SentFiles, terms: Terms) -> NextFiles:
         sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
+        sent.facts.uploads.extend(self._uploads)
         if self._is_written:
             before = self._draft.deployed.get(self._name)
             sent.facts.predecessor = path_digest(" ".join(before.parts) if before else str(self._draft.view.index))
         release = next_files(self._draft.deployed_files(self._name), sent, terms)
         if self._is_written and release.kept and not fits(release.files.archive()):
-            return replace(release, files=sent)  # the volume has the others, and keeps them
+            return replace(
+                release, files=SentFiles(sent.entries, release.files.checkout)
+            )  # the volume has the others, and keeps them
         return release
 
     def _give(self, mounts: list[FolderMount], release: NextFiles, terms: Terms) -> None:
