@@ -1312,20 +1312,24 @@ class Checkout(_message.Message):
         PATH_FIELD_NUMBER: _builtins.int
         STAMP_FIELD_NUMBER: _builtins.int
         ID_FIELD_NUMBER: _builtins.int
+        FOLLOWS_SENT_FILES_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         stamp: _builtins.str
         id: _builtins.str
         """set if they wait next to the volume, to replace what it has at the path"""
+        follows_sent_files: _builtins.bool
+        """the folder has an earlier release, which a rollback may bring back"""
         def __init__(
             self,
             *,
             path: _builtins.bytes = ...,
             stamp: _builtins.str = ...,
             id: _builtins.str = ...,
+            follows_sent_files: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["follows_sent_files", b"follows_sent_files", "id", b"id", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

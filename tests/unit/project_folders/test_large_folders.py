@@ -4,6 +4,7 @@ import os
 
 import pytest
 from swarm_api.client.errors import ClientError
+from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.world import BROKEN, LARGE, files_in, is_unchanged, make_large, problems, set_aside
@@ -83,14 +84,33 @@ def test_a_failed_release_takes_its_upload_with_it(world, site):
     assert site.files() == SECOND
 
 
-@pytest.mark.parametrize("is_written", [False, True])
-def test_a_rollback_undoes_an_upload_unless_it_was_written(world, site, is_written):
+def test_a_rollback_undoes_uploads_and_leaves_what_was_added(world, site):
     site.begin()
     site.overwrite()
-    if is_written:
-        (site.folder() / "photo").write_text("new")
+    site.overwrite("v3")
+    (site.folder() / "photo").write_text("new")
+    world.client.connection.call(lambda stub: stub.RollbackStack, RollbackStackRequest(id="shop", revision=1))
+    world.cluster.run(120)
+    assert site.files() == {**FIRST, "photo": "new"}
+    assert not problems(world)
+
+
+@pytest.mark.parametrize("written", ["page", "page-wal"])
+def test_a_rollback_leaves_and_names_an_upload_that_was_written(world, site, written):
+    site.begin()
+    site.overwrite()
+    (site.folder() / written).write_text("rows")
     world.rollback()
-    assert site.files() == ({**SECOND, "photo": "new"} if is_written else FIRST)
+    assert site.files() == {**SECOND, written: "rows"}
+    assert world.not_applied() == {site.path}
+
+
+@pytest.mark.parametrize("layout", ["ignored", "next to code"])
+def test_a_failed_release_in_which_a_folder_has_grown_is_undone(world, layout):
+    site = Site(world, *LAYOUTS[layout])
+    world.up(site.laptop)
+    site.overwrite(BROKEN)
+    assert site.files() == {"page": "v1", "old": "a"}
 
 
 @pytest.mark.parametrize("written", [{}, {"log": "line"}], ids=["unwritten", "written"])

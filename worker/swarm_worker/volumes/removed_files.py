@@ -25,14 +25,15 @@ def removed_files_of(folder: Path) -> Path:
     return folder.with_name("removed")
 
 
-def new_place(folder: Path, kind: str) -> Path:
+def new_place(folder: Path, kind: str, sparing: str = "") -> Path:
     """Make a folder for one deploy's files. Overwritten ones stay for good: no one else has what a container wrote."""
     home = removed_files_of(folder)
     home.mkdir(mode=0o700, exist_ok=True)
     place = home / f"{kind}-{datetime.now(UTC):%Y-%m-%dT%H%M%S.%f}"
     if kind == REMOVED:
         for old in sorted(home.glob(f"{REMOVED}-*"), reverse=True)[KEPT_REMOVALS - 1 :]:
-            shutil.rmtree(old)
+            if old.name != sparing:
+                shutil.rmtree(old)
     place.mkdir()
     sync_folder(home)
     return place

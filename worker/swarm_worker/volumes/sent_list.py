@@ -57,7 +57,7 @@ class SentList:
     is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
     overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
     last_overwrite: Overwrite = field(default_factory=lambda: Overwrite("", "", {}))
-    uploads: dict[str, str] = field(default_factory=dict)  #: the id of the upload that has last replaced each path
+    uploads: dict[str, list[str]] = field(default_factory=dict)  #: the ids of those that have replaced each path
 
 
 def key_of(name: str) -> str:
@@ -120,7 +120,7 @@ def _decoded(stored: dict[str, Any]) -> SentList:
         is_loaded=bool(stored["is_loaded"]),
         overwritten_ns=int(stored.get("overwritten_ns", 0)),
         last_overwrite=Overwrite(str(release), str(place), _records(overwritten)),
-        uploads=dict(stored.get("uploads", {})),
+        uploads={key: list(map(str, ids)) for key, ids in stored.get("uploads", {}).items()},
     )
 
 

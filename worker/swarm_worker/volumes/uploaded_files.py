@@ -1,8 +1,10 @@
 """Replaces data of a written folder with an upload, when a task starts whose release names that upload.
 
 The upload waits among the files that deploys have set aside. An exchange moves the volume's files out, and then the
-new ones in. A note says how far it is, so that the next task finishes one that a power cut has interrupted. If the
-release from before returns while no container has written the new files, a second exchange brings the old ones back.
+new ones in. A note says how far it is, so that the next task finishes one that a power cut has interrupted.
+
+When an earlier release returns, the exchanges since are undone, the latest first. For that, each one puts the note of
+the one before among the files that it sets aside. An exchange stays if a container has changed one of its files.
 """
 
 import json
@@ -17,18 +19,27 @@ from stat import S_ISDIR
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder, write_private
 from swarm_api.spec._ignore_rules import parents_of
-from swarm_api.spec._sent_files import FOLDER, JOURNAL_ENDINGS, LIST_NAME, SQLITE, SentFiles, is_within, stamp_of
+from swarm_api.spec._sent_files import (
+    FOLDER,
+    JOURNAL_ENDINGS,
+    LIST_NAME,
+    SQLITE,
+    SentFiles,
+    database_of,
+    is_within,
+)
 
 from swarm_worker.volumes.folder_files import FolderFiles, read_regular
 from swarm_worker.volumes.own_entries import is_real_folder
-from swarm_worker.volumes.removed_files import OVERWRITTEN, REMOVED, new_place, removed_files_of
+from swarm_worker.volumes.removed_files import KEPT_REMOVALS, OVERWRITTEN, REMOVED, new_place, removed_files_of
 from swarm_worker.volumes.sent_list import SentList, key_of
 from swarm_worker.volumes.staging import Staging, sync_file_system
 from swarm_worker.volumes.written_folder import merging
 
+_Ids = dict[str, list[str]]
 _NOTE = "exchange.json"
 _PLACE = re.compile(r"[a-z]+-[\w.-]+")
-_MAX_NOTE_BYTES = 32 * 2**20
+_MAX_NOTE_BYTES = 2**30
 
 
 @dataclass
@@ -39,11 +50,12 @@ class _Exchange:
     staying: list[str]  #: what lies in them and is no part of the data: sent files and other mounts
     source: str  #: the name of the place that has the new files
     target: str  #: and of the one that gets the volume's
-    uploads: dict[str, str]  #: those of the volume's list afterwards
-    earlier_uploads: dict[str, str] = field(default_factory=dict)
+    uploads: _Ids  #: those of the volume's list afterwards
+    earlier_uploads: _Ids = field(default_factory=dict)
     earlier_release: str = ""  #: its return undoes the exchange
+    is_undo: bool = False
     is_emptied: bool = False
-    stamp: str = ""  #: of the new files, once all are in the volume
+    files: dict[str, str] | None = None  #: the stamp of each new file, once all are in the volume
 
 
 def keep_upload(staging: Staging, upload_id: str) -> None:
@@ -74,15 +86,18 @@ class UploadedFiles:
     def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Collection[str]) -> list[str]:
         """Give the volume this release's uploads, and update its list. Return the paths of those that it lacks."""
         self.finish()
-        if self._last and self._last.earlier_release == release and self._is_unwritten(self._last):
-            self._undo(self._last)
-        due = {path: upload.id for path, upload in sent.uploads.items() if upload.id}
+        due = {path: upload.id for path, upload in sent.uploads.items()}
+        _check_paths(list(due))
+        if due and self._last is None and not (listed.release or listed.is_loaded or any(due.values())):
+            self._note_first_upload(sent, mount_points)
         for upload_id in set(due.values()):
             if is_real_folder(self._home / _place_of(upload_id)):
                 self._take(upload_id, self._last.uploads if self._last else listed.uploads, sent, mount_points)
+        while self._last and _came_after(self._last, release, due) and self._can_undo(self._last):
+            self._undo(self._last)
         if self._last:
             listed.uploads = self._last.uploads
-        return [path for path in due if listed.uploads.get(key_of(path)) != due[path]]
+        return [path for path in due if _ids(listed.uploads, path)[-1] != due[path]]
 
     def finish(self) -> None:
         """Carry out what is left of the latest exchange."""
@@ -93,51 +108,68 @@ class UploadedFiles:
             self._move(exchange, self._files, self._place(exchange.target))
             exchange.is_emptied = True
             self._write_note(exchange)
-        if not exchange.stamp:
+        if exchange.files is None:
             self._move(exchange, self._place(exchange.source), self._files)
-            exchange.stamp = self._stamp(exchange)
+            exchange.files = self._present_files(exchange)
             self._write_note(exchange)
-        shutil.rmtree(self._home / exchange.source, ignore_errors=True)
+        source = self._home / exchange.source
+        if not exchange.is_undo:
+            shutil.rmtree(source, ignore_errors=True)
+        elif is_real_folder(source) and is_there(source / LIST_NAME):
+            (source / LIST_NAME).rename(self._home / _NOTE)
+            self._last = self._read_note()
 
-    def _take(self, upload_id: str, earlier: dict[str, str], sent: SentFiles, mount_points: Collection[str]) -> None:
+    def _note_first_upload(self, sent: SentFiles, mount_points: Collection[str]) -> None:
+        """Note the volume's first files as an exchange for none, if the folder was small enough to be sent before."""
+        if paths := [path for path, upload in sent.uploads.items() if upload.follows_sent_files]:
+            target = new_place(self._folder, REMOVED).name
+            exchange = _Exchange(paths, _staying(paths, sent, mount_points), _place_of(""), target, {}, is_emptied=True)
+            exchange.earlier_release = sent.facts.predecessor
+            exchange.files = self._present_files(exchange)
+            self._write_note(exchange)
+
+    def _take(self, upload_id: str, earlier: _Ids, sent: SentFiles, mount_points: Collection[str]) -> None:
         named = [path for path, upload in sent.uploads.items() if upload.id == upload_id]
-        _check_paths(named)
         databases = (path for path in named if self._files.digest(path).startswith(SQLITE))
         paths = sorted({*named, *(path + ending for path in databases for ending in JOURNAL_ENDINGS)})
-        others = (os.fsdecode(item.path) for item in sent.facts.left_out if not item.is_data)
-        sent_files = (path for path, entry in sent.entries.items() if not entry.is_folder)
-        staying = [path for path in (LIST_NAME, *mount_points, *others, *sent_files) if is_within(path, paths)]
+        last = self._last
         # Otherwise each build of a large folder would stay on the disk for good.
-        is_only_users = self._last is not None and self._last.paths == paths and self._is_unwritten(self._last)
+        is_only_users = last and not last.is_undo and last.paths == paths and last.files == self._present_files(last)
         exchange = _Exchange(
             paths=paths,
-            staying=staying,
+            staying=_staying(paths, sent, mount_points),
             source=_place_of(upload_id),
             target=new_place(self._folder, REMOVED if is_only_users else OVERWRITTEN).name,
-            uploads=earlier | {key_of(path): upload_id for path in named},
+            uploads=earlier | {key_of(path): [*_ids(earlier, path), upload_id][-KEPT_REMOVALS:] for path in named},
             earlier_uploads=earlier,
             earlier_release=sent.facts.predecessor,
         )
         for path in paths:
             self._give_owner(self._place(exchange.source), path)
+        if last and not last.is_undo:
+            (self._home / exchange.target / LIST_NAME).hardlink_to(self._home / _NOTE)
         self._write_note(exchange)
         self.finish()
 
+    def _can_undo(self, done: _Exchange) -> bool:
+        if not is_real_folder(self._home / done.target):
+            return False
+        brought, present = done.files or {}, self._present_files(done)
+        has_new_journal = any(database_of(path, brought.__contains__) for path in present.keys() - brought.keys())
+        return brought.items() <= present.items() and not has_new_journal
+
     def _undo(self, done: _Exchange) -> None:
-        target = new_place(self._folder, REMOVED).name
-        if is_real_folder(self._home / done.target):
-            self._write_note(_Exchange(done.paths, done.staying, done.target, target, done.earlier_uploads))
-            self.finish()
+        added = self._present_files(done).keys() - (done.files or {}).keys()
+        target = new_place(self._folder, REMOVED, sparing=done.target).name
+        staying = [*done.staying, *added]
+        self._write_note(_Exchange(done.paths, staying, done.target, target, done.earlier_uploads, is_undo=True))
+        self.finish()
 
-    def _is_unwritten(self, exchange: _Exchange) -> bool:
-        """Say whether the exchange brought a user's files, and no container has changed them."""
-        return bool(exchange.earlier_release) and exchange.stamp == self._stamp(exchange)
-
-    def _stamp(self, exchange: _Exchange) -> str:
+    def _present_files(self, exchange: _Exchange) -> dict[str, str]:
         staying = set(exchange.staying)
         paths = (path for top in exchange.paths for path in (top, *self._files.files_below(top)))
         found = ((path, self._files.status(path)) for path in paths if not is_within(path, staying))
-        return stamp_of((path, one.st_size, one.st_mtime_ns) for path, one in found if one and not S_ISDIR(one.st_mode))
+        return {path: f"{one.st_size} {one.st_mtime_ns}" for path, one in found if one and not S_ISDIR(one.st_mode)}
 
     def _give_owner(self, upload: FolderFiles, top: str) -> None:
         """Give uploaded files the owner of what they replace, or of its folder."""
@@ -183,6 +215,25 @@ class UploadedFiles:
         sync_file_system(self._folder)
         write_private(self._home / _NOTE, json.dumps(vars(exchange)).encode())
         self._last = exchange
+
+
+def _ids(uploads: _Ids, path: str) -> list[str]:
+    """Return the uploads that the path has had, the present one last. What the volume began with has no id."""
+    return uploads.get(key_of(path)) or [""]
+
+
+def _came_after(exchange: _Exchange, release: str, due: dict[str, str]) -> bool:
+    """Say whether the exchange is later than this release, which names these uploads."""
+    if exchange.is_undo or exchange.source in map(_place_of, due.values()):
+        return False
+    names_earlier_upload = any(due[path] in _ids(exchange.uploads, path)[:-1] for path in due)
+    return names_earlier_upload or exchange.earlier_release == release
+
+
+def _staying(paths: list[str], sent: SentFiles, mount_points: Collection[str]) -> list[str]:
+    others = (os.fsdecode(item.path) for item in sent.facts.left_out if not item.is_data)
+    sent_files = (path for path, entry in sent.entries.items() if not entry.is_folder)
+    return [path for path in (LIST_NAME, *mount_points, *others, *sent_files) if is_within(path, paths)]
 
 
 def _check_paths(paths: list[str]) -> None:

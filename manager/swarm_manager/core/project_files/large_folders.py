@@ -154,8 +154,12 @@ class _LargeFolder:
             order = FolderUpload(folder=folder.name, paths=paths, is_whole=is_whole, replaces=replaces)
             draft.due_uploads.append((folder, order))
         upload_id = folder.upload_id if replaces else ""
-        uploads = (Checkout.Upload(path=piece.path, stamp=piece.stamp, id=upload_id) for piece in pieces.values())
-        draft.new_uploads[folder.name] = list(uploads)
+        draft.new_uploads[folder.name] = [
+            Checkout.Upload(
+                path=piece.path, stamp=piece.stamp, id=upload_id, follows_sent_files=folder.name in draft.mounted
+            )
+            for piece in pieces.values()
+        ]
         if replaces:
             draft.findings.notes.append(
                 f"All that the cluster has at {names(self._offers[0].mount.target, pieces)} is set aside, and "

@@ -170,7 +170,7 @@ class _Folder:
         sent = with_listing(files, self._described.listing, is_sole=self._is_sole, has_links=True)
         sent.facts.uploads.extend(self._uploads)
         if self._is_written:
-            before = self._draft.deployed.get(self._name)
+            before = self._draft.deployed.get(self._name) or self._draft.mounted.get(self._name)
             sent.facts.predecessor = path_digest(" ".join(before.parts) if before else str(self._draft.view.index))
         release = next_files(self._draft.deployed_files(self._name), sent, terms)
         if self._is_written and release.kept and not fits(release.files.archive()):
