@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.retiring import has_removals_due
 from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.start_order import runs_once
 from swarm_manager.core.orchestrate.telling_task import telling_task
-from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_rename, judge_write
+from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_write
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 from swarm_manager.errors import BadRequestError
@@ -69,7 +69,6 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             found.CopyFrom(progress(view, service.id, now_ns, stable_ns))
             means_undone_write = not request.since_version and is_undone(view, service)
             version = min(since, service.spec_version.index - 1) if means_undone_write else since
-            judge_rename(view, service, found, now_ns)
             judge_write(view, service, version, found)
             _add_advice(view, service, found, now_ns)
             if found.verdict == found.VERDICT_WAITING and (failure := latest_failure(view, service)):

@@ -12,7 +12,7 @@ from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import is_at_rest, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import is_at_rest, is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
     NODE_STATE_DOWN,
     TASK_STATE_COMPLETE,
@@ -29,8 +29,11 @@ from swarm_manager.core.orchestrate.budget import way_past
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.forerunners import forerunner_of
+from swarm_manager.core.orchestrate.found_data import has_started
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
+from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.own_dependencies import taken_back
 from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
@@ -45,8 +48,9 @@ from swarm_manager.core.orchestrate.task_template import or_superseded, outdated
 from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS, ns
+from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
 
 #: How long a task must have run to count: a container that exits at once is not running.
 STABLE_NS = SECOND_NS // 2
@@ -55,6 +59,9 @@ STABLE_AFTER_CRASH_NS = 5 * SECOND_NS
 #: Tasks that crash one after the other, each within this time, are a crash loop.
 CRASH_LOOP_NS = 60 * SECOND_NS
 _FALLBACK_NS = 60 * SECOND_NS
+#: A renamed service may crash for a while, until a database that came with it is ready.
+_RENAME_PATIENCE_NS = seconds_ns(60)
+_RENAME_ATTEMPTS = 3
 
 _UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
@@ -74,8 +81,11 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
     rules, tasks = NodeRules(service), view.tasks_of_service(service_id).values()
     wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):
-        return _noting_blocker(view, service, _of_job(view, service, wanted, max(now_ns, view.clock_ns)))
+        found = _noting_blocker(view, service, _of_job(view, service, wanted, max(now_ns, view.clock_ns)))
+        _judge_rename(view, service, found, max(now_ns, view.clock_ns))
+        return found
     found = _noting_blocker(view, service, _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns))
+    _judge_rename(view, service, found, max(now_ns, view.clock_ns))
     if found.verdict == found.VERDICT_CONVERGED and (reason := wrong_target(view, service)):
         found.verdict, found.reason = found.VERDICT_FAILED, reason
     if found.verdict == found.VERDICT_CONVERGED:
@@ -91,6 +101,21 @@ def _noting_blocker(view: View, service: Service, found: ServiceProgress) -> Ser
     if found.verdict == found.VERDICT_WAITING and (blocker := blocking_service(view, service)) is not None:
         found.blocked_by = name_of(blocker)
     return found
+
+
+def _judge_rename(view: View, service: Service, found: ServiceProgress, now_ns: int) -> None:
+    """End the wait for a renamed service whose tasks keep failing. It has no update that could pause."""
+    if found.verdict != found.VERDICT_WAITING or found.running or service.history:
+        return
+    tasks = view.tasks_of_service(service.id).values()
+    is_trying = any(is_live(task) and has_started(task) for task in tasks)
+    if now_ns < ns(service.meta.created_at) + _RENAME_PATIENCE_NS or is_trying:
+        return
+    if sum(is_failure(task.status) for task in tasks) < _RENAME_ATTEMPTS:
+        return
+    holds_up_rename = services_awaiting_image(view, service.id) and retiring_after(view, service.id)
+    if holds_up_rename or forerunner_of(view, service):
+        found.verdict = found.VERDICT_FAILED
 
 
 def _of_ending(view: View, service: Service) -> ServiceProgress:

@@ -10,21 +10,12 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_failure, is_wanted, problem_of
 
-from swarm_manager.core.orchestrate.forerunners import forerunner_of
-from swarm_manager.core.orchestrate.found_data import has_started
-from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK
 from swarm_manager.core.orchestrate.spec_fates import fate_of
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.update import was_rolled_back
-from swarm_manager.core.state.objects import is_live
-from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, seconds_ns
-
-#: A renamed service may crash for a while, until a database that came with it is ready.
-_RENAME_PATIENCE_NS = seconds_ns(60)
-_RENAME_ATTEMPTS = 3
+from swarm_manager.core.state.times import ns
 
 
 def is_undone(view: View, service: Service) -> bool:
@@ -53,21 +44,6 @@ def judge_write(view: View, service: Service, version: int, found: ServiceProgre
         found.verdict, found.reason = found.VERDICT_CONVERGED, ""
     else:
         found.reason = ": ".join(filter(None, ("it had not converged when a later change came", fate.outcome.reason)))
-
-
-def judge_rename(view: View, service: Service, found: ServiceProgress, now_ns: int) -> None:
-    """End the wait for a renamed service whose tasks keep failing. It has no update that could pause."""
-    if found.verdict != found.VERDICT_WAITING or found.running or service.history:
-        return
-    tasks = view.tasks_of_service(service.id).values()
-    is_trying = any(is_live(task) and has_started(task) for task in tasks)
-    if now_ns < ns(service.meta.created_at) + _RENAME_PATIENCE_NS or is_trying:
-        return
-    if sum(is_failure(task.status) for task in tasks) < _RENAME_ATTEMPTS:
-        return
-    holds_up_rename = services_awaiting_image(view, service.id) and retiring_after(view, service.id)
-    if holds_up_rename or forerunner_of(view, service):
-        found.verdict = found.VERDICT_FAILED
 
 
 def _has_moved_since_rollback(view: View, service: Service) -> bool:
