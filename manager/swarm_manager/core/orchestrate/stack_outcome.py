@@ -54,7 +54,21 @@ def judged(view: View, stack: Stack, revision: StackRevision, now_ns: int) -> St
     elif UNFINISHED not in outcomes.values():
         latest.outcome = SUCCEEDED
         latest.failed_service = ""
+    elif latest.outcome == SUCCEEDED or (latest.outcome == FAILED and _pass_a_wait(view, latest, now_ns)):
+        latest.outcome = UNFINISHED
+        latest.failed_service = ""
     return latest
+
+
+def _pass_a_wait(view: View, revision: StackRevision, now_ns: int) -> bool:
+    """Say whether all services have converged with the containers of this revision."""
+    services = (view.named(SERVICE, deployed.annotations.name) for deployed in request_of(revision).services)
+    return all(
+        service is not None
+        and _release_version(service) <= revision.version
+        and progress(view, service.id, now_ns).verdict == ServiceProgress.VERDICT_CONVERGED
+        for service in services
+    )
 
 
 def last_that_worked(revisions: Sequence[StackRevision]) -> StackRevision | None:
@@ -117,7 +131,8 @@ def _outcomes(
         if service is None:
             yield name, SUCCEEDED if has_succeeded else UNFINISHED
         elif worked_version < _release_version(service) <= revision.version and is_crashing(view, service, now_ns):
-            yield name, FAILED  # also after it ran for long enough to converge
+            # Also after it ran for long enough to converge. While its latest try passes a wait, that is open.
+            yield name, UNFINISHED if progress(view, service.id, now_ns).verdict in _CONVERGED else FAILED
         elif not has_succeeded and service.spec_version.index > worked_version:
             yield name, _outcome(view, service, deployed, revision, now_ns)
 
