@@ -98,7 +98,7 @@ class Update:
             with_dependency = bool(fallen_dependency(self._reconciler))
             for slot, _ in self._slots.filled:
                 fall_back(self._reconciler, slot, with_dependency=with_dependency)
-        elif self._status.state in _PAUSED:
+        elif self._status.state in _PAUSED and self._slots.turns():
             self._take_turns(self._slots.busy())
         self._note_budget()
 
