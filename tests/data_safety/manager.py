@@ -40,7 +40,7 @@ from tests.data_safety.world import World
 from tests.unit.manager.stores import MemoryStore
 
 
-class _Store(MemoryStore):
+class WorldStore(MemoryStore):
     def __init__(self, world: World) -> None:
         super().__init__()
         self._world = world
@@ -64,12 +64,15 @@ class _Store(MemoryStore):
 class Manager:
     def __init__(self, world: World, loop: asyncio.AbstractEventLoop) -> None:
         self._world, self._run = world, loop.run_until_complete
-        self._store = _Store(world)
-        steps = [MountSurveyor(self)]
+        self._store = WorldStore(world)
+        steps = self._preparation()
         self._servicers: list[object] = [ControlRpcs(self._store, steps), StandaloneRpcs(self._store, steps)]
         self._backup: set[str] = set()
         self._looked_at = -1
         world.leader_work = self._moves
+
+    def _preparation(self):
+        return [MountSurveyor(self)]
 
     def request(self, request: Message, method: str = "") -> Any:
         """Call an RPC, by default the one that is named after this request."""

@@ -36,7 +36,7 @@ class Row(NamedTuple):
 
 
 def writer_of(task: Task, volume: str = "") -> Writer:
-    return Writer(task.spec.container.labels["role"], task.slot or task.node_id, volume)
+    return Writer(task.spec.container.labels.get("role", ""), task.slot or task.node_id, volume)
 
 
 def _slot_of(task: Task) -> tuple[str, int | str]:

@@ -63,8 +63,13 @@ class PlainHost(ReleaseHost):
     def _listen(self, process):
         port = self.ports[process.task.id] = int(process.task.spec.container.args[0])
         if hasattr(objects_pb2, "Sockets"):  # 0.4 lacks them
-            sockets = objects_pb2.Sockets(decide=True, ports=[port], reached_ports=[port])
+            sockets = objects_pb2.Sockets(
+                decide=True, ports=[port], reached_ports=[port], looked_up=self._lookups(process)
+            )
             self._answers.append(events.PortsFound(process.task.id, objects_pb2.ImagePort(), sockets))
+
+    def _lookups(self, _process):
+        return []
 
     def _answer(self, call):
         match call:
@@ -92,7 +97,7 @@ class PlainWorld(ReleaseWorld):
             times_ns = [at_ns for host in self.hosts.values() for at_ns, _ in host.agenda()]
             if (timer := self._timers.next_at()) is not None:
                 times_ns.append(ns(timer))
-            self.now_ns = min(until_ns, self.now_ns + 10 * SECOND_NS, *times_ns)
+            self.now_ns = max(self.now_ns, min(until_ns, self.now_ns + 10 * SECOND_NS, *times_ns))
         self._come_to_rest()
 
     def wait(self, seconds):

@@ -56,10 +56,11 @@ _FAULTS = frozenset({"crash", "drain", "activate", "cut", "heal", "reboot", "fai
 
 class ReleaseRun(Run):
     new_world = ReleaseWorld
+    new_manager = Manager
 
     def __init__(self, loop):
         self.world = self.new_world()
-        self._manager = Manager(self.world, loop)
+        self._manager = self.new_manager(self.world, loop)
         self.world.leader_work = self._judge_revisions
         self._judged_at = None
         self._is_at_rest = False

@@ -16,7 +16,8 @@ _OBSERVED_NS = 45 * SECOND_NS  # a crash loop never comes to rest
 
 
 def role_of(task):
-    return task.spec.container.image.partition(":")[0]
+    """Return the image's last name: `web` is a server, and so is `api/web`."""
+    return task.spec.container.image.partition(":")[0].rpartition("/")[2]
 
 
 def release_of(task):

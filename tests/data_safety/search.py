@@ -3,6 +3,7 @@
 scripts/soak data --seeds 5000
 scripts/soak data --releases --seeds 1000
 scripts/soak data --plain --seeds 1000
+scripts/soak data --stacks --seeds 1000
 scripts/soak data --backups --seeds 1000
 scripts/soak data --containers --seeds 1000
 scripts/soak data --budgets --seeds 1000
@@ -66,6 +67,7 @@ def generate(
     *,
     releases: bool = False,
     plain: bool = False,
+    stacks: bool = False,
     backups: bool = False,
     containers: bool = False,
     budgets: bool = False,
@@ -74,12 +76,13 @@ def generate(
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
     first, episodes, choices = "deploy db {volume} {mode} {option}", _EPISODES, _WORDS
-    if releases or plain or backups or containers or budgets or replicas:
+    if releases or plain or stacks or backups or containers or budgets or replicas:
         theme = container_run if containers else backup_run
         theme = replica_run if replicas else theme
         theme = budget_run if budgets else theme
         theme = _releases() if releases else theme
         theme = _releases("plain_run") if plain else theme
+        theme = _releases("stack_run") if stacks else theme
         first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
     kinds = random.sample(episodes, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
@@ -96,6 +99,8 @@ def kind_of(steps: list[Step]) -> type[Run]:
         return _releases().ReleaseRun
     if first == "plain":
         return _releases("plain_run").PlainRun
+    if first == "stack":
+        return _releases("stack_run").StackRun
     if first == "replicate":
         return replica_run.ReplicaRun
     if first == "members":
@@ -151,6 +156,7 @@ def main() -> int:
     parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
     parser.add_argument("--releases", action="store_true", help="bad releases, migrations and rollbacks")
     parser.add_argument("--plain", action="store_true", help="releases of a site without health checks and settings")
+    parser.add_argument("--stacks", action="store_true", help="stacks in which any service may change or fail")
     parser.add_argument("--backups", action="store_true", help="backups, restores, and lost nodes and clusters")
     parser.add_argument("--containers", action="store_true", help="containers of Docker's API that bind folders")
     parser.add_argument("--replicas", action="store_true", help="replicas that start empty when their node is lost")
@@ -167,6 +173,7 @@ def main() -> int:
             args.length,
             releases=args.releases,
             plain=args.plain,
+            stacks=args.stacks,
             backups=args.backups,
             containers=args.containers,
             budgets=args.budgets,

@@ -176,7 +176,7 @@ class SimulatedCluster:
         self.commits += 1
         events = diff.events(old, self.snapshot, entry)
         self._dirty |= dirty_ids(events, self.snapshot)
-        assert violations(self.snapshot) == []
+        assert not (broken := violations(self.snapshot)), broken
         assert backward_steps(old, self.snapshot) == []
         assert early_starts(old, self.snapshot) == []
         self._send_assignments(old, events)

@@ -1,0 +1,95 @@
+"""Shows that the digests guard each rule between services: switching it off changes one.
+
+PYTHONHASHSEED=0 python -m tests.data_safety.rules
+"""
+
+import sys
+from contextlib import ExitStack, contextmanager
+from pkgutil import resolve_name
+from unittest.mock import patch
+
+from tests.data_safety.digests import digest_of
+
+_SEEDS = 200
+#: Each function of `core.orchestrate`, with what it returns where its rule does not apply.
+RULES = {
+    "missing_images._leaves_old_release": False,
+    "missing_images._updates_to_pause": frozenset(),
+    "missing_images.service_without_image": None,
+    "missing_images.rolled_back_without_image": "",
+    "unproven_dependencies._has_yet_to_listen": False,
+    "unproven_dependencies._are_fellows": False,
+    "unproven_dependencies._gains_names": False,
+    "failed_dependencies.has_fallen_back": False,
+    "failed_dependencies.does_without": False,
+    "own_dependencies.taken_back": "",
+    "start_order._runs_again_for": False,
+    "start_order._earlier_version_meets": False,
+    "start_order.blocking_service": None,
+    "update_failures.fallen_dependency": "",
+    "update.restarted_with": [],
+    "stale_clients._askers": frozenset(),
+    "stale_clients._may_call": False,
+    "parted_tasks.networks_to_join": [],
+    "forerunners.forerunner_of": None,
+    "forerunners._has_dependent_of": False,
+    "deferred_removals._may_keep": False,
+    "retiring._must_hand_over_data": False,
+    "retiring._in_the_way": frozenset(),
+}
+
+
+def function_of(rule):
+    return resolve_name(f"swarm_manager.core.orchestrate.{rule}")
+
+
+@contextmanager
+def _replaced(rule, stand_in):
+    """Replace the function in all modules that have imported it."""
+    function = function_of(rule)
+    with ExitStack() as patches:
+        for name, module in list(sys.modules.items()):
+            if name.startswith("swarm_manager.") and vars(module).get(function.__name__) is function:
+                patches.enter_context(patch.object(module, function.__name__, stand_in))
+        yield
+
+
+def _watched(rule, applied):
+    function = function_of(rule)
+
+    def watch(*arguments, **keywords):
+        result = function(*arguments, **keywords)
+        if result != RULES[rule]:
+            applied.add(rule)
+        return result
+
+    return _replaced(rule, watch)
+
+
+def guarded_by(seed, rules):
+    """Return those of the rules without which this seed's history has another digest."""
+    applied, guarded = set(), set()
+    with ExitStack() as watches:
+        for rule in rules:
+            watches.enter_context(_watched(rule, applied))
+        digest = digest_of("stacks", seed)
+    for rule in applied:
+        with _replaced(rule, lambda *_, rule=rule, **__: RULES[rule]):
+            if digest_of("stacks", seed) != digest:
+                guarded.add(rule)
+    return guarded
+
+
+def main():
+    unguarded = set(sys.argv[1:] or RULES)
+    for seed in range(_SEEDS):
+        for rule in sorted(guarded_by(seed, unguarded)):
+            print(f"{rule} changes seed {seed}", flush=True)
+            unguarded.remove(rule)
+        if not unguarded:
+            return 0
+    return f"No digest changes without {', '.join(sorted(unguarded))}."
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,35 @@
+"""Deploys of several services, and the digests that guard their rules in a refactoring."""
+
+import pytest
+
+from tests.data_safety.digests import digest_of
+from tests.data_safety.rules import RULES, function_of, guarded_by
+from tests.data_safety.run import parse
+from tests.data_safety.search import check
+from tests.sampling import sampled
+
+SEEDS = 8  # `scripts/soak data --stacks` tries more
+DISAGREEMENTS = {
+    "a renamed service crashes": "stack front,api started 1 order=stop-first; deploy 0=renamed+crashes; push",
+    "a first release dies before it listens": "stack front,api started 1 order=stop-first dies-late",
+}
+
+
+@pytest.mark.parametrize("story", DISAGREEMENTS)
+def test_the_wait_the_listing_and_the_history_agree(process, story):
+    assert process.apply(check, (parse(DISAGREEMENTS[story]), 0)) == ""
+
+
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=1))
+def test_random_deploys(process, seed):
+    assert "FAILED" not in process.apply(digest_of, ("stacks", seed))
+
+
+def test_a_digest_repeats_and_changes_without_a_rule(process):
+    assert process.apply(digest_of, ("stacks", 0)) == process.apply(digest_of, ("stacks", 0))
+    rule = next(rule for rule in RULES if rule.endswith("_may_keep"))
+    assert any(process.apply(guarded_by, (seed, {rule})) for seed in range(SEEDS))
+
+
+def test_the_listed_rules_exist():
+    assert all(callable(function_of(rule)) for rule in RULES)
