@@ -15,7 +15,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import StackRevision
 from swarm_manager.control.all_rpcs import ControlRpcs
-from swarm_manager.core.orchestrate.stack_outcome import request_of
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import request_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
 from tests.data_safety.manager import WorldStore

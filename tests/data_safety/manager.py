@@ -21,8 +21,8 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.volumes_pb2 import RestoreVolumeRequest
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
-from swarm_manager.core.orchestrate import volume_moves
-from swarm_manager.core.orchestrate.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes import volume_moves
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Outcome
 from swarm_manager.core.state.objects import copy_of

@@ -14,7 +14,7 @@ from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_left
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_AVAILABILITY_DRAIN
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_worker.core.events import Health

@@ -6,7 +6,7 @@ from swarm_api.kinds import VOLUME, name_of
 from swarm_api.releases import Release
 from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_api.standalone_pb2 import CreateContainerRequest, SetContainerRunRequest, UpdateContainerRequest
-from swarm_manager.core.orchestrate import claims
+from swarm_manager.core.orchestrate.slot_data import claims
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import RefusedError
 

@@ -6,7 +6,7 @@ import pytest
 from swarm_api.control_pb2 import DeployStackRequest, RemoveNodeRequest
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, UpdateConfig
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.times import SECOND_NS
 
 from tests.data_safety.backup_run import BackupRun

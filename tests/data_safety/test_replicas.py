@@ -13,9 +13,9 @@ from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.events.volumes import events_of_volume
-from swarm_manager.core.orchestrate.disconnects import presume_stopped
-from swarm_manager.core.orchestrate.lost_copies import restored
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.slots.disconnects import presume_stopped
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.volumes.lost_copies import restored
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, timestamp
 

@@ -6,7 +6,7 @@ from functools import partial
 from random import Random
 
 from swarm_api.objects_pb2 import Node, NodeDescription, Task
-from swarm_manager.core.orchestrate.disconnects import presume_stopped
+from swarm_manager.core.orchestrate.slots.disconnects import presume_stopped
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.status import node_left, node_seen
 from swarm_manager.core.state.times import SECOND_NS, ns

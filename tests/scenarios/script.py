@@ -55,7 +55,7 @@ from swarm_api.syntax.quantities import parse_share
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import Mount, NodeAvailability, PortConfig, RestartPolicy, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import paused, promoted, restarted, restarted_task, resumed, rolled_back
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
 

@@ -9,7 +9,8 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Network, Service
 from swarm_api.syntax.routes import parse_route
-from swarm_manager.control import label_reach, route_checks
+from swarm_manager.control import label_reach
+from swarm_manager.control.checks import route_checks
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc import auth

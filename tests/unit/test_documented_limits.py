@@ -21,7 +21,7 @@ from swarm_api.syntax import ports
 from swarm_manager.control import compose_text, stack_history, stack_plan
 from swarm_manager.core import quotas
 from swarm_manager.core.allocate import subnets
-from swarm_manager.core.orchestrate import reap
+from swarm_manager.core.orchestrate.slots import reap
 from swarm_manager.http.docker import app as docker_app
 from swarm_manager.http.docker import call as docker_call
 from swarm_manager.http.docker import port as docker_port

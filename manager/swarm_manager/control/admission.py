@@ -7,13 +7,12 @@ tell, in `ChangeSetBuilder.mounts`: what the nodes answered, and whether the use
 
 from google.protobuf.message import Message
 
-from swarm_manager.control import (
+from swarm_manager.control import label_reach, mounts
+from swarm_manager.control.checks import (
     address_checks,
     autoscale_checks,
     follow_checks,
     guard_checks,
-    label_reach,
-    mounts,
     node_budget_checks,
     protection_checks,
     quota_checks,

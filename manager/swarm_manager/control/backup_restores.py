@@ -21,9 +21,10 @@ from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
 
+from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.checks.volume_checks import refuse_removed, target_node
 from swarm_manager.control.permitted import find, may_be_privileged, require, sees
-from swarm_manager.control.volume_checks import refuse_removed, target_node
-from swarm_manager.control.writes import check_spec, rehearse, write
+from swarm_manager.control.writes import rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets, without_backup
 from swarm_manager.core.backups.anonymous import inner_volume_warnings, unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings

@@ -21,10 +21,10 @@ from swarm_api.spec.backups import MAX_KEPT, without_commands
 from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control.backup_checks import require_target
-from swarm_manager.control.budget_checks import refuse_over_budget
+from swarm_manager.control.checks.backup_checks import require_target
+from swarm_manager.control.checks.budget_checks import refuse_over_budget
+from swarm_manager.control.checks.volume_checks import refuse_busy
 from swarm_manager.control.permitted import require, sees
-from swarm_manager.control.volume_checks import refuse_busy
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.cancelling import cancel, work_ids
 from swarm_manager.core.backups.doubts import with_accepted

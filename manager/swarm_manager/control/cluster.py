@@ -28,9 +28,10 @@ from swarm_api.types_pb2 import NodeState, Remedy, TaskState
 
 from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
-from swarm_manager.control.backup_checks import check_policy
+from swarm_manager.control.checks.backup_checks import check_policy
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import visible
-from swarm_manager.control.writes import check_spec, refuse_stale, write
+from swarm_manager.control.writes import refuse_stale, write
 from swarm_manager.core.cluster.image_copies import needs_of, receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings

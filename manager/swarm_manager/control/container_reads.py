@@ -22,7 +22,7 @@ from swarm_api.states import is_standalone
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.recent_exits import recently_exited
 from swarm_manager.core.access.container_names import docker_name
-from swarm_manager.core.orchestrate.container_states import (
+from swarm_manager.core.orchestrate.workloads.container_states import (
     ACTIVE,
     Owner,
     describe,

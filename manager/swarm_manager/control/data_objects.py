@@ -30,11 +30,12 @@ from swarm_api.kinds import CONFIG, SECRET, Kind, kind_of, name_of
 from swarm_api.objects_pb2 import Config, Secret
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, listed, reply_with
 from swarm_manager.control.versions import plan_update, updated_spec, versions_of
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.rpc.authorization import grants

@@ -11,8 +11,8 @@ from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ServiceSpec, Standalone
 from swarm_api.types_pb2 import NetworkAttachmentConfig
 
-from swarm_manager.core.orchestrate.standalone import task_of
-from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
+from swarm_manager.core.orchestrate.workloads.standalone import task_of
 from swarm_manager.core.state.objects import LEFT_NETWORK_LABEL, left_network
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError

@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import Node, Service
 from swarm_api.spec.platforms import can_run, platform_names
 from swarm_api.types_pb2 import Platform, Remedy
 
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.schedule.image_platforms import image_digest, image_platforms
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError

@@ -43,7 +43,7 @@ from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
-from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
 from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.steps import keep_order, release_files
 from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads

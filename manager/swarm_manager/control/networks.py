@@ -22,12 +22,12 @@ from swarm_api.spec.validation_network import ipv4_network
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, NetworkSpec
 from swarm_api.tunnel_addresses import tunnel_subnet
 
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import described, find, may_be_privileged, sees
 from swarm_manager.control.pruning import refuse_needed_network
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.subnet_waits import refuse_without_subnet, wait_for_removed_subnet
-from swarm_manager.control.writes import check_spec
 from swarm_manager.core.allocate.addresses import free_count, pool_of
 from swarm_manager.core.allocate.subnets import address_pools, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving

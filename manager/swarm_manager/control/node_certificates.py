@@ -29,7 +29,8 @@ from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 
 from swarm_manager.ca import limited_tokens, rotation
 from swarm_manager.ca.issue import issue, remember
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.writes import write
 from swarm_manager.core.rehearsal import (
     is_of_original,
 )

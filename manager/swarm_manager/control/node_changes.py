@@ -14,16 +14,16 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.cluster import manager_infos
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
-from swarm_manager.control.writes import check_spec
 from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
-from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView

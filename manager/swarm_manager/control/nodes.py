@@ -19,8 +19,9 @@ from swarm_api.node_claims import claims_of, hostname_of, own_hostname
 from swarm_api.objects_pb2 import Cluster, Node
 from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import find, select
-from swarm_manager.control.writes import check_spec, refuse_stale, write
+from swarm_manager.control.writes import refuse_stale, write
 from swarm_manager.core.cluster.warnings import node_warnings
 from swarm_manager.core.node_changes.budgets import evicted_ids
 from swarm_manager.core.node_changes.reboot_turn import interrupt_turn

@@ -9,8 +9,8 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_options, is_folder
 
 from swarm_manager.control.references import references
-from swarm_manager.core.orchestrate.stack_outcome import request_of
-from swarm_manager.core.orchestrate.volume_removal import holders
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import request_of
+from swarm_manager.core.orchestrate.volumes.volume_removal import holders
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError

@@ -6,8 +6,8 @@ from swarm_api.objects_pb2 import Service
 
 from swarm_manager.control.permitted import find, may_change
 from swarm_manager.control.writes import write
-from swarm_manager.core.orchestrate.budget import has_budget
-from swarm_manager.core.orchestrate.rebalance import held_moves, planned_moves, why_not
+from swarm_manager.core.orchestrate.slots.budget import has_budget
+from swarm_manager.core.orchestrate.slots.rebalance import held_moves, planned_moves, why_not
 from swarm_manager.core.schedule.balance import Balance
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View

@@ -7,8 +7,8 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.standalone_pb2 import ClusterContainer
 
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.container_states import describe
-from swarm_manager.core.orchestrate.standalone import is_over
+from swarm_manager.core.orchestrate.workloads.container_states import describe
+from swarm_manager.core.orchestrate.workloads.standalone import is_over
 from swarm_manager.store.interface import Store
 
 _REMEMBERED_S = 60.0

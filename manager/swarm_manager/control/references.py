@@ -10,7 +10,7 @@ from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
-from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.derived import Lookup

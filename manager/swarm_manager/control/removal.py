@@ -28,7 +28,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_manager.control.archive_parts import keep_folders
-from swarm_manager.control.follow_checks import take_down
+from swarm_manager.control.checks.follow_checks import take_down
 from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
 from swarm_manager.control.pruning import refuse_needed_volume

@@ -14,9 +14,9 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError, plan_action
 
-from swarm_manager.control import autoscale_checks, guard_checks, protection_checks
+from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks
+from swarm_manager.control.checks.service_checks import resolve_spec
 from swarm_manager.control.permitted import find, visible
-from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings

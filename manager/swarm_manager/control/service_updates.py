@@ -11,18 +11,18 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import Remedy, Share, TaskState
 
-from swarm_manager.core.orchestrate.budget import has_budget
-from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
-from swarm_manager.core.orchestrate.kept_count import with_kept_count
-from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.spec_changes import (
+from swarm_manager.core.orchestrate.slots.budget import has_budget
+from swarm_manager.core.orchestrate.specs.canary import is_held_back, promote, size_of, start_or_continue
+from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
+from swarm_manager.core.orchestrate.specs.spec_changes import (
     is_other_job,
     is_replacing,
     last_usable_spec,
     spec_before_update,
     start_over,
 )
-from swarm_manager.core.orchestrate.write_verdict import is_undone
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.verdicts.write_verdict import is_undone
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns

@@ -11,14 +11,19 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.dead_ends import is_at_dead_end, latest_failure
-from swarm_manager.core.orchestrate.failure_notes import failure_notes, held_up_notes, overdue_notes, pruned_notes
-from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
-from swarm_manager.core.orchestrate.retiring import has_removals_due
-from swarm_manager.core.orchestrate.stack_outcome import way_back
-from swarm_manager.core.orchestrate.start_order import runs_once
-from swarm_manager.core.orchestrate.telling_task import telling_task
-from swarm_manager.core.orchestrate.write_verdict import is_undone, judge_write
+from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
+from swarm_manager.core.orchestrate.removals.retiring import has_removals_due
+from swarm_manager.core.orchestrate.verdicts.dead_ends import is_at_dead_end, latest_failure
+from swarm_manager.core.orchestrate.verdicts.failure_notes import (
+    failure_notes,
+    held_up_notes,
+    overdue_notes,
+    pruned_notes,
+)
+from swarm_manager.core.orchestrate.verdicts.progress import STABLE_NS, progress
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
+from swarm_manager.core.orchestrate.verdicts.write_verdict import is_undone, judge_write
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 from swarm_manager.errors import BadRequestError

@@ -26,15 +26,15 @@ from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
-from swarm_manager.control.autoscale_checks import counted_update
-from swarm_manager.control.backup_checks import backup_warnings
-from swarm_manager.control.budget_checks import refuse_over_budget
+from swarm_manager.control.checks.autoscale_checks import counted_update
+from swarm_manager.control.checks.backup_checks import backup_warnings
+from swarm_manager.control.checks.budget_checks import refuse_over_budget
+from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import needs_consent
 from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
-from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_logins import with_login
 from swarm_manager.control.service_updates import (
     accepting_rollback,
@@ -51,9 +51,9 @@ from swarm_manager.control.service_updates import (
     with_spec,
 )
 from swarm_manager.control.writes import write
-from swarm_manager.core.orchestrate.budget import charged
-from swarm_manager.core.orchestrate.kept_count import within_range
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.slots.budget import charged
+from swarm_manager.core.orchestrate.specs.kept_count import within_range
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.schedule.pipeline import waiting_successor
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import ns

@@ -29,8 +29,8 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.orchestrate.spec_fates import never_worked
-from swarm_manager.core.orchestrate.stack_outcome import (
+from swarm_manager.core.orchestrate.specs.spec_fates import never_worked
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     FAILED,
     SUCCEEDED,
     UNFINISHED,
@@ -39,7 +39,7 @@ from swarm_manager.core.orchestrate.stack_outcome import (
     last_that_worked,
     one_step_back,
 )
-from swarm_manager.core.orchestrate.stack_outcome import request_of as request_of
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import request_of as request_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError

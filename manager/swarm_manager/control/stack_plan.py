@@ -14,7 +14,7 @@ from swarm_manager.control.permitted import sees
 from swarm_manager.control.references import with_names
 from swarm_manager.control.stack_history import deployed_version
 from swarm_manager.core.forecast import forecast
-from swarm_manager.core.orchestrate.jobs import tasks_at_once
+from swarm_manager.core.orchestrate.workloads.jobs import tasks_at_once
 from swarm_manager.core.state.machine import Conflict, apply
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import RefusedError

@@ -47,10 +47,13 @@ from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.text._file_names import shortened
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control import follow_checks, permitted, stack_history
+from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import after_uploads, keep_folders, store_parts
-from swarm_manager.control.backup_checks import backup_warnings
-from swarm_manager.control.budget_checks import held_updates
+from swarm_manager.control.checks import follow_checks
+from swarm_manager.control.checks.backup_checks import backup_warnings
+from swarm_manager.control.checks.budget_checks import held_updates
+from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
@@ -60,7 +63,6 @@ from swarm_manager.control.permitted import find, sees, select
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import references, refuse_in_use, users_of, visible_members
 from swarm_manager.control.resource import leaving
-from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import (
     accepting_rollback,
     restarted,
@@ -74,19 +76,19 @@ from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.stack_source import record_variables, refuse_outdated_plan
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
-from swarm_manager.control.writes import Decide, check_spec, decide_and_check, write
+from swarm_manager.control.writes import Decide, decide_and_check, write
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
-from swarm_manager.core.orchestrate.canary import is_held_back
-from swarm_manager.core.orchestrate.folder_orders import runs_without_its_files
-from swarm_manager.core.orchestrate.kept_count import within_range
-from swarm_manager.core.orchestrate.missing_images import hold_for_missing_images
-from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
-from swarm_manager.core.orchestrate.spec_changes import is_replacing
-from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED
+from swarm_manager.core.orchestrate.dependencies.missing_images import hold_for_missing_images
+from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout_after_deploy
+from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.kept_count import within_range
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
+from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of

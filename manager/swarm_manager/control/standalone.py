@@ -1,4 +1,4 @@
-"""Standalone containers: create, start, stop, change and remove them (core/orchestrate/standalone.py)."""
+"""Standalone containers: create, start, stop, change and remove them (core/orchestrate/workloads/standalone.py)."""
 
 from collections.abc import Callable, Iterator
 
@@ -21,20 +21,26 @@ from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import EndpointSpec, RestartPolicy
 
 from swarm_manager.control import engine_networks
+from swarm_manager.control.checks.port_checks import refuse_taken_ports
+from swarm_manager.control.checks.service_checks import refuse_unfit_partners, resolve_spec
 from swarm_manager.control.container_reads import ContainerReadRpcs, find_container
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.network_waits import NetworkWaitRpcs
 from swarm_manager.control.permitted import find, require, sees
-from swarm_manager.control.port_checks import refuse_taken_ports
-from swarm_manager.control.service_checks import refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.container_names import docker_name, is_name_taken, set_name
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.backups.renamed_containers import renamed_records
-from swarm_manager.core.orchestrate.given_files import RECREATE, is_lost_for_good
-from swarm_manager.core.orchestrate.standalone import is_away, is_drained, is_over, needs_another_node, task_of
+from swarm_manager.core.orchestrate.specs.given_files import RECREATE, is_lost_for_good
+from swarm_manager.core.orchestrate.workloads.standalone import (
+    is_away,
+    is_drained,
+    is_over,
+    needs_another_node,
+    task_of,
+)
 from swarm_manager.core.schedule.projects import shared_node_warnings
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.policies import policy_of

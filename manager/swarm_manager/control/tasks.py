@@ -9,9 +9,9 @@ from swarm_api.objects_pb2 import Task
 
 from swarm_manager.control.permitted import select
 from swarm_manager.control.resource import ResourceServicer
-from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
-from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
-from swarm_manager.core.orchestrate.task_notes import with_note
+from swarm_manager.core.orchestrate.readiness.task_notes import with_note
+from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.slots.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 
 

@@ -24,9 +24,10 @@ from swarm_manager.ca import rotation, user_certificates
 from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.issue import issue
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin, user_to_certify
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.join_tokens import refuse_without_time
 from swarm_manager.control.permitted import visible
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.writes import write
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import duration_ns, ns, timestamp
 from swarm_manager.errors import RefusedError

@@ -38,10 +38,11 @@ from swarm_api.specs_pb2 import GroupSpec, RoleSpec, UserSpec
 from swarm_api.types_pb2 import Annotations, Remedy
 
 from swarm_manager.ca.early_contexts import keep_early_contexts
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.references import refuse_in_use, refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer, reply_with
-from swarm_manager.control.writes import check_spec, refuse_stale, write
+from swarm_manager.control.writes import refuse_stale, write
 from swarm_manager.core.access.subjects import BUILT_IN, Subject, permissions_by_role
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View

@@ -23,9 +23,9 @@ from swarm_api.naming import VERSION_SEPARATOR
 from swarm_api.objects_pb2 import Config, Secret, Service
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.references import users_of
 from swarm_manager.control.service_updates import with_spec
-from swarm_manager.control.writes import check_spec
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View

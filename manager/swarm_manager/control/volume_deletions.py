@@ -1,4 +1,4 @@
-"""Decides whether a volume, or one copy of it, may be deleted (`core/orchestrate/volume_removal.py`)."""
+"""Decides whether a volume, or one copy of it, may be deleted (`core/orchestrate/volumes/volume_removal.py`)."""
 
 from collections.abc import Collection, Iterable, Iterator
 from shlex import quote
@@ -12,14 +12,14 @@ from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.checks.volume_checks import node_of_copy, refuse_busy, refuse_removed, refuse_users
 from swarm_manager.control.permitted import require, visible
-from swarm_manager.control.volume_checks import node_of_copy, refuse_busy, refuse_removed, refuse_users
 from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.data.volume_work import Work
-from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
-from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear, returning
+from swarm_manager.core.orchestrate.volumes.lost_copies import out_of_reach, without_copy
+from swarm_manager.core.orchestrate.volumes.volume_removal import holders, is_made_again, nodes_to_clear, returning
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.objects import copy_of

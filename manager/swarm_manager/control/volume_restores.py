@@ -1,4 +1,4 @@
-"""Decides where a restore writes, and records it afterwards (`core/orchestrate/lost_copies.py`)."""
+"""Decides where a restore writes, and records it afterwards (`core/orchestrate/volumes/lost_copies.py`)."""
 
 from collections.abc import Collection
 from typing import NamedTuple
@@ -11,8 +11,8 @@ from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
 
-from swarm_manager.control.permitted import find, require, sees
-from swarm_manager.control.volume_checks import (
+from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.checks.volume_checks import (
     choice_among,
     chosen_copy,
     refuse_busy,
@@ -22,12 +22,12 @@ from swarm_manager.control.volume_checks import (
     tasks_of_copy,
     unreachable,
 )
-from swarm_manager.control.writes import check_spec
+from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.data.volume_work import Work
-from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored, tasks_given_up
-from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
-from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
+from swarm_manager.core.orchestrate.volumes.lost_copies import is_out_of_reach, restored, tasks_given_up
+from swarm_manager.core.orchestrate.volumes.restore_conflicts import Cause, conflict_on
+from swarm_manager.core.orchestrate.volumes.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.ways_out import restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError

@@ -19,19 +19,17 @@ from swarm_api.control_pb2 import (
     RemoveResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import VOLUME, is_removed, name_of
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.spec._moves import move_verdict
 from swarm_api.spec.stack_parts import stands_for_folder
-from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
+from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
-from swarm_api.types_pb2 import FoundData, Mount, Remedy
+from swarm_api.types_pb2 import FoundData, Remedy
 
-from swarm_manager.control.budget_checks import refuse_over_budget
-from swarm_manager.control.permitted import described, find, require, sees
-from swarm_manager.control.preparation import PreparingServicer
-from swarm_manager.control.references import refuse_taken_name
-from swarm_manager.control.volume_checks import (
+from swarm_manager.control.checks.budget_checks import refuse_over_budget
+from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.checks.volume_checks import (
     chosen_copy,
     named_by_services,
     node_with_data,
@@ -44,11 +42,14 @@ from swarm_manager.control.volume_checks import (
     tasks_of_copy,
     unknown_volumes,
 )
+from swarm_manager.control.permitted import described, find, require, sees
+from swarm_manager.control.preparation import PreparingServicer
+from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.volume_restores import record_restore
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.writes import write
 from swarm_manager.core.data.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.data.inherited_mounts import is_inherited
-from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move, writers
+from swarm_manager.core.orchestrate.volumes.volume_moves import fail, obstacles, volumes_of_move, writers
 from swarm_manager.core.schedule.ways_out import ways_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -145,22 +146,6 @@ def require_known_volumes(view: View, names: Collection[str]) -> None:
                 target=name,
             ),
         )
-
-
-def take_volume_options(view: View, spec: ServiceSpec) -> None:
-    """Give each mount the driver and the options of its volume, so that policies and nodes see them."""
-    for mount in spec.task.container.mounts:
-        volume = view.named(VOLUME, mount.source) if mount.type == Mount.TYPE_VOLUME else None
-        if volume is None or is_removed(volume) or not has_options(volume):
-            continue
-        own = (mount.volume_driver or "local", dict(mount.volume_driver_opts))
-        if own == (volume.spec.driver or "local", dict(volume.spec.driver_opts)):
-            continue
-        require(view, ["use"], VOLUME.noun, mount.source)
-        if own != ("local", {}):
-            raise RefusedError(f"Volume {mount.source} was created with other options; leave them out of the mount.")
-        mount.volume_driver = volume.spec.driver
-        mount.volume_driver_opts.update(volume.spec.driver_opts)
 
 
 def _move(

@@ -20,8 +20,9 @@ from swarm_manager.ca import rotation, web_sessions
 from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.user_certificates import INITIAL_USER, revoke, user_to_certify
 from swarm_manager.ca.web_sessions import SESSION, SESSION_NS, WebProof, record_of
+from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.passwords import PasswordRpcs, user_with_password
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.writes import write
 from swarm_manager.core.routes.web_page import web_config
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View

@@ -33,14 +33,14 @@ from swarm_api.control_pb2 import DeployStackResponse
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
 from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
-from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import permitted, spec_outcomes, web_checks
+from swarm_manager.control import permitted, spec_outcomes
 from swarm_manager.control.admission import admit
+from swarm_manager.control.checks import web_checks
 from swarm_manager.control.turns import Mode, Turns, mode_of
-from swarm_manager.core.orchestrate.deferred_removals import defer_removals
+from swarm_manager.core.orchestrate.removals.deferred_removals import defer_removals
 from swarm_manager.core.routes.kept_targets import keep_targets
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
@@ -193,13 +193,6 @@ def _as_committed(reply: M, view: View, *, is_repeated: bool = False) -> M:
         if stored is not None and (not is_repeated or permitted.sees(view)(stored)):
             value.ParseFromString(redacted(stored).SerializeToString())
     return reply
-
-
-def check_spec(spec: Message) -> None:
-    """Raise BadRequestError with everything that is wrong with a spec."""
-    found = validation.problems(spec)
-    if found:
-        raise BadRequestError(" ".join(found))
 
 
 def refuse_stale(store: Store, current: Stored, decided_on: int, what: str) -> None:

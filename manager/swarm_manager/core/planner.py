@@ -26,27 +26,27 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
-from swarm_manager.core.orchestrate.anonymous_volumes import with_restored_volumes
-from swarm_manager.core.orchestrate.budget import charge_plan, has_budget
-from swarm_manager.core.orchestrate.data_waits import DataWaits, possible_heirs
+from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
+from swarm_manager.core.orchestrate.dependencies.start_order import StartOrder
 from swarm_manager.core.orchestrate.dirty import FREED
-from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
-from swarm_manager.core.orchestrate.folder_orders import give_folder_orders
-from swarm_manager.core.orchestrate.found_data import judge_reports
-from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
-from swarm_manager.core.orchestrate.hostnames import give_hostnames
-from swarm_manager.core.orchestrate.lost_data import lost_data
-from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
-from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
-from swarm_manager.core.orchestrate.parted_tasks import services_left_behind
-from swarm_manager.core.orchestrate.reap import reap_networks
-from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
-from swarm_manager.core.orchestrate.recreation import recreate_lost_replicas
-from swarm_manager.core.orchestrate.retiring import retire
+from swarm_manager.core.orchestrate.removals.retiring import retire
 from swarm_manager.core.orchestrate.service import orchestrate
-from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
-from swarm_manager.core.orchestrate.start_order import StartOrder
-from swarm_manager.core.orchestrate.stop_order import hold_dependencies, is_ending, may_be_held
+from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import with_restored_volumes
+from swarm_manager.core.orchestrate.slot_data.hostnames import give_hostnames
+from swarm_manager.core.orchestrate.slot_data.recreation import recreate_lost_replicas
+from swarm_manager.core.orchestrate.slots.budget import charge_plan, has_budget
+from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.slots.outages import give_up_replaced, is_needless
+from swarm_manager.core.orchestrate.slots.parted_tasks import services_left_behind
+from swarm_manager.core.orchestrate.slots.reap import reap_networks
+from swarm_manager.core.orchestrate.slots.rebalance import rebalance, wants_moves
+from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of, with_partner
+from swarm_manager.core.orchestrate.specs.stop_order import hold_dependencies, is_ending, may_be_held
+from swarm_manager.core.orchestrate.updates.folder_orders import give_folder_orders
+from swarm_manager.core.orchestrate.volumes.data_waits import DataWaits, possible_heirs
+from swarm_manager.core.orchestrate.volumes.found_data import judge_reports
+from swarm_manager.core.orchestrate.volumes.handover import name_predecessors, stop_predecessors
+from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.derived import Lookup

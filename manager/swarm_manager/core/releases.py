@@ -1,7 +1,7 @@
 """The releases of a service: its specs, as far as they differ in what containers depend on.
 
 `Service.rollout` names the releases that need care. A *held* one is an earlier release that slots still have. A
-*waiting* one has not been admitted, because its dependencies have not succeeded. `orchestrate/rollout.py` keeps both
+*waiting* one has not been admitted, because its dependencies have not succeeded. `updates/rollout.py` keeps both
 lists, and this module reads them.
 """
 

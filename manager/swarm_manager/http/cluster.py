@@ -19,7 +19,7 @@ from swarm_manager.core.backups.verdict import verdict_of
 from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
 from swarm_manager.core.cluster.image_copies import all_needs, reported_shortages
 from swarm_manager.core.cluster.warnings import problems
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.quotas import state_limit, usage_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store

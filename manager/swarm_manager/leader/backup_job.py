@@ -32,7 +32,7 @@ from swarm_manager.core.backups.policies import target_of
 from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
 from swarm_manager.core.data.copies import copy_on
-from swarm_manager.core.orchestrate.budget import Blocked, blocked, charged
+from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked, charged
 from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

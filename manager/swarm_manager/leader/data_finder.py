@@ -1,4 +1,4 @@
-"""Asks nodes for data that are missing or were on a lost node (`core/orchestrate/data_search.py`)."""
+"""Asks nodes for data that are missing or were on a lost node (`core/orchestrate/volumes/data_search.py`)."""
 
 import asyncio
 from collections.abc import Collection
@@ -8,7 +8,7 @@ from swarm_api.kinds import CLUSTER, NODE, VOLUME
 from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.core.data.copies import BLOCKED, copy_on
-from swarm_manager.core.orchestrate.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError

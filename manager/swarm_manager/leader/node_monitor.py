@@ -5,7 +5,7 @@ import asyncio
 import structlog
 
 from swarm_manager.core.cluster.liveness import Verdict
-from swarm_manager.core.orchestrate.disconnects import has_tasks_timing_out, presume_stopped
+from swarm_manager.core.orchestrate.slots.disconnects import has_tasks_timing_out, presume_stopped
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError

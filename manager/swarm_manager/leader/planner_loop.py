@@ -28,8 +28,8 @@ from swarm_api.ids import new_id
 from swarm_api.runtime.latencies import Latencies
 from swarm_api.types_pb2 import NODE_STATE_READY
 
-from swarm_manager.core.orchestrate.budget import repeated_charges
 from swarm_manager.core.orchestrate.dirty import DIRTYING_KINDS, dirty_ids, is_arrival, scheduled
+from swarm_manager.core.orchestrate.slots.budget import repeated_charges
 from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, services_to_postpone, split_dirty
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp

@@ -34,9 +34,9 @@ from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.backups.store_request import takes_commands
 from swarm_manager.core.backups.unattended import end_test
-from swarm_manager.core.orchestrate.anonymous_volumes import MAX_VOLUMES
-from swarm_manager.core.orchestrate.disconnects import holds_up_restore
-from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
+from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import MAX_VOLUMES
+from swarm_manager.core.orchestrate.slots.disconnects import holds_up_restore
+from swarm_manager.core.orchestrate.volumes.lost_copies import tasks_given_up
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, NodeLine, SilentNodeError

@@ -1,4 +1,4 @@
-"""Records how the latest revision of each stack ends (`core/orchestrate/stack_outcome.py`)."""
+"""Records how the latest revision of each stack ends (`core/orchestrate/verdicts/stack_outcome.py`)."""
 
 import asyncio
 import time
@@ -7,7 +7,7 @@ from swarm_api.kinds import CLUSTER, STACK
 from swarm_api.objects_pb2 import Stack
 from swarm_api.releases import Release, cluster_version
 
-from swarm_manager.core.orchestrate.stack_outcome import is_open, judged
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, judged
 from swarm_manager.core.state.derived import Excerpts
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

@@ -1,4 +1,4 @@
-"""Takes the steps of moves of volumes (`core/orchestrate/volume_moves.py`), and deletes their leftovers.
+"""Takes the steps of moves of volumes (`core/orchestrate/volumes/volume_moves.py`), and deletes their leftovers.
 
 Each step reads the state, asks nodes for something that may be repeated, and commits the outcome if the move is still
 in the same phase.  So a new leader continues where the last one stopped.
@@ -28,8 +28,8 @@ from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_manager.core.data.copies import BLOCKED, copy_on
 from swarm_manager.core.dispatch.assignments import needs_of
-from swarm_manager.core.orchestrate.budget import blocked, charged
-from swarm_manager.core.orchestrate.volume_moves import (
+from swarm_manager.core.orchestrate.slots.budget import blocked, charged
+from swarm_manager.core.orchestrate.volumes.volume_moves import (
     arriving_tasks,
     fail,
     finish,

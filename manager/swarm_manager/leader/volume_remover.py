@@ -1,4 +1,4 @@
-"""Carries out the removal of a volume (`core/orchestrate/volume_removal.py`).
+"""Carries out the removal of a volume (`core/orchestrate/volumes/volume_removal.py`).
 
 Each step may be repeated, and its outcome is committed.  So a new leader continues where the last one stopped.
 """
@@ -14,7 +14,7 @@ from swarm_api.node_volumes_pb2 import EraseVolumeRequest, EraseVolumeResponse
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.orchestrate.volume_removal import (
+from swarm_manager.core.orchestrate.volumes.volume_removal import (
     as_on_nodes,
     clear_node,
     give_up,

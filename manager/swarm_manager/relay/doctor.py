@@ -43,7 +43,7 @@ from swarm_manager.control.routes import sees_route
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.warnings import Problem, problems
-from swarm_manager.core.orchestrate.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
 from swarm_manager.core.overview.backups import backup_check
 from swarm_manager.core.overview.route_checks import (
     dns_checks,

@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platfor
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
-from swarm_manager.core.orchestrate.missing_images import has_run_with
+from swarm_manager.core.orchestrate.dependencies.missing_images import has_run_with
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import sentence

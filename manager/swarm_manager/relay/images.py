@@ -55,7 +55,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
 from swarm_manager.core.access.pulled_images import pulled_digest
 from swarm_manager.core.backups.loaders import loading_specs
-from swarm_manager.core.orchestrate.volume_moves import arriving_specs
+from swarm_manager.core.orchestrate.volumes.volume_moves import arriving_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, ask_node, next_answer, parsed, serialized

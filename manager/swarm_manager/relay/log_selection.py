@@ -13,7 +13,7 @@ from swarm_api.types_pb2 import ERROR_REASON_LOG_REMOVED, NodeRole, TaskState
 
 from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants

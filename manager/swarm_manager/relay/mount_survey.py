@@ -22,12 +22,12 @@ from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import FoundData, Mount
 
+from swarm_manager.control.checks.service_checks import refuse_privileges
+from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.checks.volume_checks import target_node
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
-from swarm_manager.control.service_checks import refuse_privileges
-from swarm_manager.control.volume_checks import target_node
 from swarm_manager.control.volumes import lost_volumes
-from swarm_manager.control.writes import check_spec
 from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.container_folders import near_parents

@@ -1,4 +1,4 @@
-"""The step that carries out `core/orchestrate/partner_moves.py`, if the node says that no file would be lost."""
+"""The step that carries out `orchestrate/workloads/partner_moves.py`, if the node says that no file would be lost."""
 
 import asyncio
 from contextlib import aclosing, suppress
@@ -12,12 +12,12 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.networks import shared_service
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
+from swarm_manager.control.checks.service_checks import resolve_spec
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
-from swarm_manager.control.service_checks import resolve_spec
 from swarm_manager.control.writes import write
 from swarm_manager.core.data.mounts import bound_paths
-from swarm_manager.core.orchestrate.partner_moves import PartnerMove, moved_task, partner_move
+from swarm_manager.core.orchestrate.workloads.partner_moves import PartnerMove, moved_task, partner_move
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized

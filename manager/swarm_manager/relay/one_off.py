@@ -5,7 +5,7 @@ Theory of operation
     subject to permissions and policies like any other.  Its container starts when its user is connected, so that no
     output is lost.  Three parties remove the job, because each of them may die: the manager that serves the user
     does so when the stream ends; the node stops the container when its tunnel ends; and the leader removes a
-    one-off job whose task has ended, or has not started for an hour (core/orchestrate/jobs.py).
+    one-off job whose task has ended, or has not started for an hour (core/orchestrate/workloads/jobs.py).
 """
 
 import secrets

@@ -21,7 +21,7 @@ from swarm_api.objects_pb2 import SeenImages
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.preparation import Prepared
-from swarm_manager.core.orchestrate.spec_changes import is_switched_off
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.schedule.image_platforms import image_digest
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls

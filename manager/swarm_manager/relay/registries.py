@@ -15,7 +15,7 @@ from swarm_api.spec.validation_container import image_problems
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Remedy
 
-from swarm_manager.control.follow_checks import require_own_service
+from swarm_manager.control.checks.follow_checks import require_own_service
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.pulled_images import noting_services, pulling_service

@@ -47,8 +47,8 @@ from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, Remedy
 
+from swarm_manager.control.checks.volume_checks import refuse_used_volume
 from swarm_manager.control.permitted import find, require
-from swarm_manager.control.volume_checks import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized

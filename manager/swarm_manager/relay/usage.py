@@ -18,7 +18,7 @@ from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
+from swarm_manager.core.orchestrate.slots.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
 from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized

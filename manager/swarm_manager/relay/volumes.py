@@ -22,8 +22,8 @@ from swarm_api.volumes_pb2 import (
 )
 
 from swarm_manager.control.backup_restores import named_series
+from swarm_manager.control.checks.volume_checks import node_with_data, refuse_used_volume
 from swarm_manager.control.permitted import find, may_be_privileged, require, visible
-from swarm_manager.control.volume_checks import node_with_data, refuse_used_volume
 from swarm_manager.control.volume_restores import RestorePlace, record_restore, restore_place, volume_to_restore
 from swarm_manager.control.writes import write
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, serialized

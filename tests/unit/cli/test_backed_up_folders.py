@@ -10,7 +10,7 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_SHARED, FoundData, Mou
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.runs import current_series
-from swarm_manager.core.orchestrate.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 

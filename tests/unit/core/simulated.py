@@ -29,8 +29,8 @@ from swarm_manager.core.cluster import absence
 from swarm_manager.core.dispatch import NOTHING, Assignments, Differences, NodeAssignments, affected_nodes
 from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.invariants import backward_steps, early_starts, index_drift, unsettled, violations
-from swarm_manager.core.orchestrate.canary import start_or_continue
 from swarm_manager.core.orchestrate.dirty import dirty_ids
+from swarm_manager.core.orchestrate.specs.canary import start_or_continue
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state import diff
 from swarm_manager.core.state.codec import schema_of

@@ -6,7 +6,7 @@ from swarm_api.objects_pb2 import Node, Restoration
 from swarm_api.types_pb2 import NodeRole, NodeState, TaskState
 from swarm_manager.core.cluster.reset import ClusterReset, former_managers, reset_cluster, return_period_is_over
 from swarm_manager.core.invariants import index_drift, violations
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.codec import dump, load
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp

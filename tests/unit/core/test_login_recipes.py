@@ -7,7 +7,7 @@ import pytest
 from swarm_api.node_readings_pb2 import ProbeRoutesResponse
 from swarm_api.routing.labels import read_labels
 from swarm_api.syntax.routes import parse_route, route_text
-from swarm_manager.control.route_checks import _refuse_new_conflicts
+from swarm_manager.control.checks.route_checks import _refuse_new_conflicts
 from swarm_manager.core.overview.route_faults import measured_fault
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.overview.targets_to_probe import targets_to_probe

@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import (
     Mount,
     NodeAvailability,
 )
-from swarm_manager.control.node_budget_checks import review
+from swarm_manager.control.checks.node_budget_checks import review
 from swarm_manager.core.node_changes.budgets import blockers, delays, evicted_ids
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.store.change_sets import ChangeSetBuilder

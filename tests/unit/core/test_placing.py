@@ -11,8 +11,8 @@ from swarm_api.specs_pb2 import Placement
 from swarm_api.types_pb2 import EndpointSpec, NodeRole, NodeState, Platform, RestartPolicy, TaskState
 from swarm_manager.core.allocate.addresses import address_number, address_range, address_text, free_address
 from swarm_manager.core.allocate.subnets import FIRST_VNI, LAST_VNI, free_subnet, free_vni
-from swarm_manager.core.orchestrate.reconciler import Slot
-from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
+from swarm_manager.core.orchestrate.slots.reconciler import Slot
+from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import SECOND_NS, timestamp

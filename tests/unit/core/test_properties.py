@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import NodeAvailability, Share, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import promoted, rolled_back
 from swarm_manager.core.cluster import absence
 from swarm_manager.core.invariants import index_drift
-from swarm_manager.core.orchestrate.canary import size_of
+from swarm_manager.core.orchestrate.specs.canary import size_of
 from swarm_manager.core.state.codec import dump, load
 from swarm_manager.core.state.machine import Committed, Conflict, apply
 from swarm_manager.core.state.objects import copy_of

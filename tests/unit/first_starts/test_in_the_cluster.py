@@ -11,7 +11,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, Mount, 
 from swarm_manager.control.service_updates import restarted, rolled_back
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.backups.moments import first_start_in_the_way
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports

@@ -6,7 +6,7 @@ from swarm_api.specs_pb2 import Permission, RoleBinding
 from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.alerts.ledger import alerting_of
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.route_faults import forget_past_outages
 from swarm_manager.core.routes.error_rate import ErrorRate
 from swarm_manager.core.routes.probes import Probes

@@ -7,7 +7,7 @@ from swarm_api.backups_pb2 import AcceptBackupRequest, ListBackupsRequest, RunBa
 from swarm_api.kinds import name_of
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 from swarm_manager.control.backups import BackupsRpcs
-from swarm_manager.control.service_checks import refuse_privileges
+from swarm_manager.control.checks.service_checks import refuse_privileges
 from swarm_manager.core.backups.store_request import takes_commands
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError

@@ -13,7 +13,7 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RE
 from swarm_api.types_pb2 import NODE_STATE_DOWN
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.access.pulled_images import noting_services, pulled_digest
-from swarm_manager.core.orchestrate.container_states import describe
+from swarm_manager.core.orchestrate.workloads.container_states import describe
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of

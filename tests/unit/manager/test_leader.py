@@ -11,8 +11,8 @@ import pytest
 from swarm_api.objects_pb2 import Network, ObjectKind, Service, Task
 from swarm_api.types_pb2 import NodeRole, NodeState, TaskState
 from swarm_manager.core import planner
-from swarm_manager.core.orchestrate.budget import blocked, charged
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.slots.budget import blocked, charged
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.sessions import Sessions
@@ -34,8 +34,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import MemberStatus
 
 from tests.sim.fake_disk import DurableFiles, FakeDisk
-from tests.unit.core.test_budget import member, members, release
 from tests.unit.manager.stores import MemoryStore, cluster, node
+from tests.unit.orchestrate.slots.test_budget import member, members, release
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from swarm_manager.core.state.objects import copy_of
 from tests.unit.core.simulated import service_spec
 from tests.unit.core.test_routes import USER
 from tests.unit.manager import test_permitted
-from tests.unit.manager.test_route_writes import configure, create
+from tests.unit.manager.checks.test_route_writes import configure, create
 
 store, door, ask = test_permitted.store, test_permitted.door, test_permitted.ask
 STAFF = {"middlewares.staff.basicauth.users": USER}

@@ -13,8 +13,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from tests.unit.core import test_routes
 from tests.unit.core.test_routes import HOST, labelled
 from tests.unit.manager import test_permitted
+from tests.unit.manager.checks.test_route_writes import DENIED, REFUSED, configure, create, served
 from tests.unit.manager.test_permitted import refused
-from tests.unit.manager.test_route_writes import DENIED, REFUSED, configure, create, served
 
 store, door, ask = test_permitted.store, test_permitted.door, test_permitted.ask
 

@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import RunStatus
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_STATE_DOWN, NODE_STATE_READY, TASK_STATE_RUNNING
 from swarm_manager.core.dispatch.assignments import assignments_for
 from swarm_manager.core.node_changes.drain import drain_state
-from swarm_manager.core.orchestrate.container_states import describe
+from swarm_manager.core.orchestrate.workloads.container_states import describe
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 

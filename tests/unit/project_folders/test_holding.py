@@ -4,7 +4,7 @@ import pytest
 from swarm_api.spec.project_folders import first_volume
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, Mount
 from swarm_manager.core.data.project_folders import other_files_warnings, superseding_volume
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.status import merge_reports
 
 from tests.unit.core.simulated import SimulatedCluster, report, service_spec

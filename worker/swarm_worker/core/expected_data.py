@@ -5,7 +5,7 @@ Theory of operation
     and again as the last thing before it starts it.  No answer is kept for later.
 
     Whatever differs from `Task.data` is reported, and the task waits.  The manager then either records what was found
-    and sends the task again, or takes the task back (its `core/orchestrate/found_data.py`).  A new volume differs,
+    and sends the task again, or takes the task back (its `orchestrate/volumes/found_data.py`).  A new volume differs,
     too, so nothing is ever written to a copy that the cluster does not know.
 """
 

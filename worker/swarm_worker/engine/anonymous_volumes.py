@@ -1,7 +1,7 @@
 """Finds out which anonymous volumes of a container have data, so that they outlive it.
 
 Many images declare a `VOLUME` that is never written.  Only one with data is worth holding a task on its node (the
-manager's `core/orchestrate/anonymous_volumes.py`).  Data are files and links that did not come with the image.  A mark
+manager's `slot_data/anonymous_volumes.py`).  Data are files and links that did not come with the image.  A mark
 next to the volume's folder makes that finding final: the managers count on the volume from then on.
 
 A standalone container has no disposable volumes.  Its user may fill or lend them before its first start.

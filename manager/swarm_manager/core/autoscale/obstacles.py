@@ -12,7 +12,7 @@ from swarm_manager.core.data.copies import Copy, folder_copies_by_age, records_o
 from swarm_manager.core.data.folders import holds_slots
 from swarm_manager.core.data.inherited_mounts import kept_for, mount_over
 from swarm_manager.core.data.mounts import kept_folder, writes_folder
-from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.snapshot import View
 
 

@@ -13,7 +13,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.autoscale.obstacles import why_fixed
 from swarm_manager.core.autoscale.rules import Decision
-from swarm_manager.core.orchestrate.budget import unavailable
+from swarm_manager.core.orchestrate.slots.budget import unavailable
 from swarm_manager.core.planner import plan
 from swarm_manager.core.quotas import growths
 from swarm_manager.core.state.objects import copy_of, is_assigned

@@ -13,7 +13,7 @@ from swarm_manager.core.backups.loaders import Loader, loader_of
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.data.copies import copy_on, holds_data, place_of
 from swarm_manager.core.data.volume_work import Work, why_held
-from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.orchestrate.volumes.lost_copies import restored
 from swarm_manager.core.state.snapshot import View
 
 

@@ -9,7 +9,7 @@ from swarm_api.spec.host_paths import canonical, folder_of, is_below
 from swarm_manager.core.backups.policies import series_named
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import copy_on, place_of
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 

@@ -12,8 +12,8 @@ from swarm_manager.core.backups.loaders import loader_of
 from swarm_manager.core.backups.restore_places import RestoreError, is_away
 from swarm_manager.core.data.copies import copy_on, note_given_up
 from swarm_manager.core.data.inherited_mounts import heir_key
-from swarm_manager.core.orchestrate.anonymous_volumes import is_well_formed, new_record
-from swarm_manager.core.orchestrate.lost_copies import without_copy
+from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import is_well_formed, new_record
+from swarm_manager.core.orchestrate.volumes.lost_copies import without_copy
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

@@ -16,9 +16,9 @@ from swarm_manager.core.data.claims import (
     services_of,
 )
 from swarm_manager.core.data.copies import Copy, place_of
-from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
-from swarm_manager.core.orchestrate.restore_conflicts import Cause, conflict_on
-from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
+from swarm_manager.core.orchestrate.volumes.lost_copies import is_out_of_reach
+from swarm_manager.core.orchestrate.volumes.restore_conflicts import Cause, conflict_on
+from swarm_manager.core.orchestrate.volumes.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.state.node_names import former_name
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

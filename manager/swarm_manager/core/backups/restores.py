@@ -36,7 +36,7 @@ from swarm_manager.core.backups.restore_places import RestoreError, is_away, lef
 from swarm_manager.core.data.copies import Copy, copy_on, note_given_up, place_of
 from swarm_manager.core.data.folders import is_used_elsewhere
 from swarm_manager.core.data.volume_work import Work, stopped_for, why_held, work_on
-from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.orchestrate.volumes.lost_copies import restored
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import copy_of

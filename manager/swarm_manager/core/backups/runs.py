@@ -26,7 +26,7 @@ from swarm_manager.core.backups.retention import staying_ids
 from swarm_manager.core.data.copies import BLOCKED, place_of
 from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.data.volume_work import Work, why_held
-from swarm_manager.core.orchestrate.given_files import has_released_data
+from swarm_manager.core.orchestrate.specs.given_files import has_released_data
 from swarm_manager.core.rehearsal import (
     REHEARSAL,
     is_rehearsal,

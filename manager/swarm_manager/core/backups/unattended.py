@@ -17,7 +17,7 @@ from swarm_manager.core.backups.restore_places import (
 )
 from swarm_manager.core.backups.restores import Pick, begin, end, has_service_of_0_3, lacks_dump, needs_no_restore
 from swarm_manager.core.backups.timing import next_time_s
-from swarm_manager.core.orchestrate.lost_copies import missed_since_ns
+from swarm_manager.core.orchestrate.volumes.lost_copies import missed_since_ns
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of

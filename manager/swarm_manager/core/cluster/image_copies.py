@@ -25,8 +25,8 @@ from swarm_api.objects_pb2 import Node, ReportedImage, Service
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_ROLE_MANAGER, NODE_STATE_DOWN
 
-from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.orchestrate.spec_changes import spec_before_update
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
+from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
 from swarm_manager.core.releases import held_revisions
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.state.derived import Lookup, changed_ids

@@ -23,7 +23,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_manager.core.backups.restored_state import settled
 from swarm_manager.core.events.clusters import restored
 from swarm_manager.core.follows.attempts import after_restore
-from swarm_manager.core.orchestrate.volume_removal import give_up
+from swarm_manager.core.orchestrate.volumes.volume_removal import give_up
 from swarm_manager.core.rehearsal import (
     OF_THE_ORIGINAL,
 )

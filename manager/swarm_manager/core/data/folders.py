@@ -5,7 +5,7 @@ same path may mean another node's folder. Without a claim a task may go anywhere
 it. There are two kinds of claim:
 
 * A whole service or container is *placed* on the nodes that have its paths (`core/mounts`).
-* A slot is *tied* to the copy in which it has written (`core/orchestrate/claims.py`).
+* A slot is *tied* to the copy in which it has written (`core/orchestrate/slot_data/claims.py`).
 """
 
 from collections.abc import Collection, Iterator

@@ -1,6 +1,6 @@
 """The mounts that a task has beyond those of its service: the anonymous volumes of its slot.
 
-`orchestrate/anonymous_volumes.py` records them.
+`orchestrate/slot_data/anonymous_volumes.py` records them.
 """
 
 from collections.abc import Iterable

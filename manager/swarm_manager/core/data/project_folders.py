@@ -4,7 +4,7 @@ Theory of operation
     Until a file is written there, each node fills a volume of its own with the project's files. The state has no
     record of it, and the folder holds no task.
 
-    The first write is recorded as an anonymous volume's is (`orchestrate/project_folders.py`). From then on tasks
+    The first write is recorded as an anonymous volume's is (`slot_data/project_folders.py`). From then on tasks
     inherit that volume, and it is a local volume like any other. A slot gets the copy that it has claimed. Every other
     slot *joins* the oldest copy, as all containers share the folder under docker compose. A slot that cannot run on
     that node stays apart, and its user is warned.

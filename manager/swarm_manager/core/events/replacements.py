@@ -12,8 +12,8 @@ from swarm_api.types_pb2 import (
     NodeAvailability,
 )
 
-from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.orchestrate.sidecars import has_lost_partner
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
+from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
 from swarm_manager.core.state.snapshot import View
 
 

@@ -31,7 +31,7 @@ from swarm_manager.core.mounts.findings import MountTerms
 from swarm_manager.core.mounts.folder_places import folder_record
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.schedule.projects import partner_node, preferred_node
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.snapshot import View

@@ -10,7 +10,7 @@ from swarm_api.objects_pb2 import Service, Volume
 from swarm_manager.core.data.claims import Claim, add_claim, has_claim, services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copy_on
 from swarm_manager.core.mounts.path_facts import PathFacts
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
 
 

@@ -12,7 +12,7 @@ from swarm_manager.core.data.copies import holds_data, records_of
 from swarm_manager.core.data.folders import held_folders
 from swarm_manager.core.data.inherited_mounts import kept_for
 from swarm_manager.core.data.volumes import needed_copies, slots_with_data
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
 
 _NOT_COPIED = "No data are copied between replicas."

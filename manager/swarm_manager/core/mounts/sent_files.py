@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.mounts.hidden_data import may_have_run
-from swarm_manager.core.orchestrate.spec_changes import spec_before_update
+from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
 from swarm_manager.core.releases import held_revisions
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, data_references, is_live

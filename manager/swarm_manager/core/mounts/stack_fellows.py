@@ -13,7 +13,7 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.earlier_services import is_of_0_4
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import stack_of

@@ -2,7 +2,7 @@
 
 A change is refused for the tasks that it takes down and that nothing brings back: those that no other node can take,
 and all on a node that goes into maintenance or is removed.  Tasks that can move are no reason to refuse, because each
-waits for its turn (`orchestrate/healing.py`).
+waits for its turn (`orchestrate/slots/healing.py`).
 """
 
 from collections.abc import Callable, Iterator
@@ -13,9 +13,9 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINT
 
 from swarm_manager.core.node_changes.impact import NodeChanges, impact
 from swarm_manager.core.node_changes.trial import reconciler_on_trial
-from swarm_manager.core.orchestrate.budget import Blocked, blocked, has_budget
-from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.orchestrate.healing import order_of_moving
+from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked, has_budget
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.healing import order_of_moving
 from swarm_manager.core.state.snapshot import View
 
 _Sees = Callable[[Service], bool]

@@ -10,7 +10,7 @@ from swarm_api.states import has_options, is_folder, is_moving
 from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.node_changes.impact import NodeChanges, Stranded
-from swarm_manager.core.orchestrate.volume_moves import finish, obstacles, writers
+from swarm_manager.core.orchestrate.volumes.volume_moves import finish, obstacles, writers
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction

@@ -20,9 +20,9 @@ from swarm_manager.core.data.copies import Copy, holds_data, is_lost, records_of
 from swarm_manager.core.data.folders import holds_slots, recorded_nodes
 from swarm_manager.core.data.mounts import kept_folder
 from swarm_manager.core.node_changes.trial import without_place
-from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
-from swarm_manager.core.orchestrate.given_files import RECREATE, is_irreplaceable
-from swarm_manager.core.orchestrate.reconciler import restart_policy
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.specs.given_files import RECREATE, is_irreplaceable
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_live

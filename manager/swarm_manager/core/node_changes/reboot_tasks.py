@@ -11,10 +11,10 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_PAUSE, RestartPolicy, UpdateCo
 
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.node_changes.trial import reconciler_on_trial, without_place
-from swarm_manager.core.orchestrate.healing import order_of_moving
-from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.reconciler import restart_policy
-from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.slots.healing import order_of_moving
+from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of, is_serving

@@ -30,10 +30,10 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.data.volume_work import Work, explain, work_on
 from swarm_manager.core.node_changes.reboot_tasks import is_replaced, movable_tasks, ready_tasks, services_on
-from swarm_manager.core.orchestrate.budget import blocked
-from swarm_manager.core.orchestrate.progress import progress, running_since_ns
-from swarm_manager.core.orchestrate.reconciler import slot_key
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.orchestrate.slots.budget import blocked
+from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, proven_since_ns
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -185,7 +185,7 @@ def _ready_slots(view: View, node: Node, service: Service) -> int:
     """A node that returns has yet to report that its tasks from before the boot have ended, so they do not count."""
     booting_ns = ns(node.reboot.booting_since)
     tasks = ready_tasks(view, service.id)
-    return len({slot_key(task) for task in tasks if task.node_id != node.id or running_since_ns(task) >= booting_ns})
+    return len({slot_key(task) for task in tasks if task.node_id != node.id or proven_since_ns(task) >= booting_ns})
 
 
 def _sentence(state: str, reason: str) -> str:

@@ -6,7 +6,7 @@ from itertools import count
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.objects import is_assigned

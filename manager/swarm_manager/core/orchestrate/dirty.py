@@ -45,11 +45,11 @@ from swarm_manager.core.data.folders import holds_slots
 from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
 from swarm_manager.core.data.project_folders import services_with
 from swarm_manager.core.data.volumes import closed_nodes
-from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
-from swarm_manager.core.orchestrate.found_data import awaits_judgement
-from swarm_manager.core.orchestrate.hostnames import has_unrecorded_hostname
-from swarm_manager.core.orchestrate.rebalance import wants_moves
-from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import newly_written
+from swarm_manager.core.orchestrate.slot_data.hostnames import has_unrecorded_hostname
+from swarm_manager.core.orchestrate.slots.rebalance import wants_moves
+from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.volumes.found_data import awaits_judgement
 from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import copy_of, is_live, is_serving, node_ports

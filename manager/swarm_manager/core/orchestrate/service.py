@@ -19,22 +19,22 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_standalone
 
 from swarm_manager.core.allocate.allocator import allocate_service
-from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes
-from swarm_manager.core.orchestrate.claims import adopt_folders, record_claims, release_folders
-from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
-from swarm_manager.core.orchestrate.enforce import NodeRules
-from swarm_manager.core.orchestrate.healing import heal, heal_in_place
-from swarm_manager.core.orchestrate.hostnames import record_hostnames
-from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
-from swarm_manager.core.orchestrate.project_folders import keep_project_folders
-from swarm_manager.core.orchestrate.proofs import judge_proofs, withhold_traffic
-from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
-from swarm_manager.core.orchestrate.rollout import keep_rollout
-from swarm_manager.core.orchestrate.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
-from swarm_manager.core.orchestrate.standalone import keep_container
-from swarm_manager.core.orchestrate.task_template import outdated_test
-from swarm_manager.core.orchestrate.update import IN_PROGRESS, Update
+from swarm_manager.core.orchestrate.readiness.proofs import judge_proofs, withhold_traffic
+from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import keep_anonymous_volumes
+from swarm_manager.core.orchestrate.slot_data.claims import adopt_folders, record_claims, release_folders
+from swarm_manager.core.orchestrate.slot_data.hostnames import record_hostnames
+from swarm_manager.core.orchestrate.slot_data.project_folders import keep_project_folders
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
+from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.rollout import keep_rollout
+from swarm_manager.core.orchestrate.updates.update import IN_PROGRESS, Update
+from swarm_manager.core.orchestrate.workloads.cron import kept_iterations, update_schedule
+from swarm_manager.core.orchestrate.workloads.jobs import is_abandoned_or_over, run_job
+from swarm_manager.core.orchestrate.workloads.standalone import keep_container
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 

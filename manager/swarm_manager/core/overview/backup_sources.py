@@ -13,7 +13,7 @@ from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.store_request import ready_copy
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.mounts import local_data
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.tasks import TaskJudge
 from swarm_manager.core.state.snapshot import View
 

@@ -6,9 +6,9 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.overview_pb2 import Problem
 
-from swarm_manager.core.orchestrate.missing_images import services_awaiting_image
-from swarm_manager.core.orchestrate.stack_outcome import way_back
-from swarm_manager.core.orchestrate.start_order import blocking_service
+from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
+from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import blame
 from swarm_manager.core.overview.visitors import MAX_SERVICES, write_down_names

@@ -9,7 +9,7 @@ from swarm_api.stack_follows_pb2 import FollowStatus
 
 from swarm_manager.core.follows.attempts import is_active
 from swarm_manager.core.follows.status import failure_of, resumption, revision_of, status_of
-from swarm_manager.core.orchestrate.spec_changes import is_switched_off
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import Finding, Scope, blame, found
 from swarm_manager.core.state.members import members_of

@@ -9,7 +9,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
 from swarm_manager.core.data.homes import homes
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.objects import is_assigned, is_live, proven_since_ns

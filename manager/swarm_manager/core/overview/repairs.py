@@ -17,8 +17,8 @@ from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.verdict import ADD_TARGET, CHECK_FAILED, DOUBTFUL, RESTORE_FAILED
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import place_of
-from swarm_manager.core.orchestrate.spec_changes import last_usable_spec
-from swarm_manager.core.orchestrate.stack_outcome import way_back
+from swarm_manager.core.orchestrate.specs.spec_changes import last_usable_spec
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.failed_releases import is_pause_by_user
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES
 from swarm_manager.core.overview.problems import Finding

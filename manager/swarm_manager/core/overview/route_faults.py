@@ -14,7 +14,7 @@ from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_WARNI
 from swarm_api.routes_pb2 import RouteTarget
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.orchestrate.proofs import is_overdue
+from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.overview.lost_nodes import supplied_since_ns
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table

@@ -24,7 +24,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, Remedy
 
 from swarm_manager.core.certificates.status import certificate_statuses
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.route_faults import SEVERITIES, Measure, probed_targets, stored_fault
 from swarm_manager.core.routes.declared import EffectiveRoute, declared

@@ -11,19 +11,19 @@ from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.data.first_starts import has_long_first_start
-from swarm_manager.core.orchestrate.budget import way_past
-from swarm_manager.core.orchestrate.failure_notes import failure_notes, has_failed_on_data
-from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
-from swarm_manager.core.orchestrate.proofs import is_overdue
-from swarm_manager.core.orchestrate.reconciler import slot_key
-from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
-from swarm_manager.core.orchestrate.stack_outcome import way_back
-from swarm_manager.core.orchestrate.stop_order import is_ending
+from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
+from swarm_manager.core.orchestrate.slots.budget import way_past
+from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
+from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.specs.stop_order import is_ending
+from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.autoscaling import autoscale_problems
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import way_out
+from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 

@@ -1,4 +1,4 @@
-"""The row of a service. Its judgement puts the verdict of `orchestrate/progress.py` and its problems into a word."""
+"""The row of a service. Its judgement puts the verdict of `orchestrate/verdicts` and its problems into a word."""
 
 from collections.abc import Sequence
 

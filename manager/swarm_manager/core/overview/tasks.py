@@ -1,7 +1,7 @@
 """The rows of a service's tasks, and which tasks are in trouble.
 
 A task is judged together with those before it in its slot. So a crash loop has one judgement, whether its latest
-container waits, starts, runs or has just ended, until a task has outlived its probation (`orchestrate/progress.py`).
+container waits, starts, runs or has just ended, until a task has outlived its probation (`slots/probation.py`).
 """
 
 from collections.abc import Callable
@@ -24,20 +24,15 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import has_ended, is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_RUNNING
 
-from swarm_manager.core.orchestrate.disconnects import DisconnectWaits
-from swarm_manager.core.orchestrate.progress import (
-    CRASH_LOOP_NS,
-    STABLE_AFTER_CRASH_NS,
-    probation_ns,
-    running_since_ns,
-)
-from swarm_manager.core.orchestrate.proofs import is_overdue, missing_proof
-from swarm_manager.core.orchestrate.task_notes import with_note
-from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
+from swarm_manager.core.orchestrate.readiness.task_notes import with_note
+from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.slots.probation import CRASH_LOOP_NS, STABLE_AFTER_CRASH_NS, probation_ns
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.releases import release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live
+from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live, proven_since_ns
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -76,7 +71,7 @@ def shown_name(view: View, task: Task) -> str:
 
 def lifetime_ns(ended: Task) -> int:
     """Return how long a task ran; 0 if it never did."""
-    return ns(ended.status.timestamp) - running_since_ns(ended)
+    return ns(ended.status.timestamp) - proven_since_ns(ended)
 
 
 class TaskJudge:
@@ -181,7 +176,7 @@ class TaskJudge:
             trial_ns = probation_ns(self._view, task, is_of_other_release)
             if attempts[0].status.state == TASK_STATE_COMPLETE:
                 trial_ns = STABLE_AFTER_CRASH_NS
-            if self._has_passed(running_since_ns(task) + trial_ns):
+            if self._has_passed(proven_since_ns(task) + trial_ns):
                 return ()
         return tuple(attempts)
 

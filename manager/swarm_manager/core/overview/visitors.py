@@ -7,8 +7,8 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import Problem
 from swarm_api.spec.modes import is_job
 
-from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK
-from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
 from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.names import urls_of

@@ -20,7 +20,7 @@ from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec
 
 from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
-from swarm_manager.core.orchestrate.folder_orders import spec_with_due_files
+from swarm_manager.core.orchestrate.updates.folder_orders import spec_with_due_files
 from swarm_manager.core.project_files.stored_files import Configs, read_files
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View

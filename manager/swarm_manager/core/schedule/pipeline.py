@@ -81,7 +81,7 @@ def _place_in_advance(txn: PlanningTransaction, task: Task) -> list[Task]:
 
 
 def outgoing_task(view: View, task: Task) -> Task | None:
-    """Return the task that runs on while this one waits for its turn (orchestrate/turns.py)."""
+    """Return the task that runs on while this one waits for its turn (orchestrate/slots/turns.py)."""
     old = view.tasks.get(task.replaces) if task.turn and task.desired_state < TASK_STATE_RUNNING else None
     return old if old is not None and is_wanted(old) else None
 

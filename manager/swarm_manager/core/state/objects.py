@@ -62,7 +62,7 @@ def is_healthy(task: Task) -> bool:
 
 
 def awaits_proof(task: Task) -> bool:
-    """Whether a task without a health check has yet to listen where those before it did (orchestrate/proofs.py)."""
+    """Whether a task without a health check has yet to listen where those before it did (readiness/proofs.py)."""
     return task.HasField("proof") and task.status.container.sockets.decide and not task.proof.HasField("proven_at")
 
 

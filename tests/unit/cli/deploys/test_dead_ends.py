@@ -7,7 +7,7 @@ import yaml
 from swarm_api.client.waiting import Convergence
 from swarm_api.types_pb2 import TASK_STATE_REJECTED
 from swarm_cli.render.progress import progress as display
-from swarm_manager.core.orchestrate.dead_ends import is_at_dead_end
+from swarm_manager.core.orchestrate.verdicts.dead_ends import is_at_dead_end
 from swarm_worker.engine.registry import _is_final
 
 from tests.unit.core import simulated

@@ -4,7 +4,7 @@ import pytest
 from swarm_api.client.errors import NotConvergedError, UpdateStoppedError
 from swarm_api.client.waiting import Convergence
 from swarm_cli.render.progress import progress as display
-from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.service_problems import service_problems
 from swarm_manager.core.overview.tasks import TaskJudge
 

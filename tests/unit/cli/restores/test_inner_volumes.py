@@ -7,7 +7,7 @@ from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import VOLUME
 from swarm_api.node_restores_pb2 import RestoreProgress
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
-from swarm_manager.core.orchestrate.lost_copies import without_copy
+from swarm_manager.core.orchestrate.volumes.lost_copies import without_copy
 from swarm_manager.core.state.status import merge_reports
 
 from tests.unit.core.simulated import report

@@ -6,7 +6,7 @@ import re
 import pytest
 from swarm_api.kinds import STACK
 from swarm_cli import main
-from swarm_manager.core.orchestrate.stack_outcome import judged
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import judged
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.shop.advice import parse

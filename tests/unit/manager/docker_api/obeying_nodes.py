@@ -14,7 +14,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from swarm_manager.core.orchestrate.standalone import task_of
+from swarm_manager.core.orchestrate.workloads.standalone import task_of
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.rpc.auth import LOCAL_ADMIN

@@ -12,7 +12,7 @@ from swarm_api.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY, TASK_STATE_RU
 from swarm_manager.audit.refusals import Refusals, changes_of
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.access.registries import sources_of
-from swarm_manager.core.orchestrate.container_states import describe
+from swarm_manager.core.orchestrate.workloads.container_states import describe
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import Sessions
 

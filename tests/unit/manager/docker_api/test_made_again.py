@@ -12,7 +12,7 @@ from swarm_api.types_pb2 import (
 )
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.node_changes.impact import impact
-from swarm_manager.core.orchestrate.container_states import obstacle
+from swarm_manager.core.orchestrate.workloads.container_states import obstacle
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 from swarm_manager.rpc.status import StatusError

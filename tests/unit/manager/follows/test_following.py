@@ -17,7 +17,7 @@ from swarm_api.stack_follows_pb2 import FollowStackRequest, FollowStatus, SyncSt
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.follows.attempts import POLL_S, pause_s
-from swarm_manager.core.orchestrate.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture

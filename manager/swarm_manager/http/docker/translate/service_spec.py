@@ -7,7 +7,7 @@ from swarm_api.ids import hex_id
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, Resources
 
-from swarm_manager.core.orchestrate.spec_changes import is_other_job
+from swarm_manager.core.orchestrate.specs.spec_changes import is_other_job
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.translate.fields import UINT32_MAX, Fields, Json
 from swarm_manager.http.docker.translate.service_container import CONTAINER_SPEC

@@ -10,7 +10,7 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.core.orchestrate.spec_changes import host_ports_of, is_host_port
+from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of, is_host_port
 from swarm_manager.core.state.objects import is_live, is_withheld
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.service_spec import ENDPOINT_SPEC, PORT, SERVICE_SPEC, TASK_SPEC

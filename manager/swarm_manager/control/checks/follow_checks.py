@@ -1,0 +1,203 @@
+"""Where writes meet stacks that follow a repository: the fence of an attempt, and people's decisions."""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from google.protobuf.message import Message
+from swarm_api.control_pb2 import DeployStackRequest, StackChange
+from swarm_api.follow_state_pb2 import StackFollow
+from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
+from swarm_api.namespaces import is_in
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service, Stack
+from swarm_api.spec.stack_parts import orphans_of
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.follows import attempts
+from swarm_manager.core.follows.status import resumption
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, request_of
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import DeniedError, RefusedError
+from swarm_manager.rpc.auth import caller_name, calling, follow_of
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.lookup import first_few
+
+
+def calling_follow(view: View) -> StackFollow | None:
+    """Return the follow whose attempt calls, if one does. Raises DeniedError if that attempt is void."""
+    who = calling()
+    return None if who is None or who.attempt is None else follow_of(view, *who.attempt)
+
+
+def require_own_service(view: View, service: str) -> None:
+    """Refuse an attempt the images of other stacks' services."""
+    follow = calling_follow(view)
+    if follow is None:
+        return
+    stack, known = name_of(follow), view.named(SERVICE, service)
+    owner = stack if known is None else known.spec.annotations.labels.get(STACK_LABEL)
+    if owner != stack or not is_in(stack, service) or follow.attempt.outcome != attempts.RUNNING:
+        raise DeniedError(f"The follow of {stack} may build only for the services of that stack, before its deploy.")
+
+
+def admit_request(view: View, request: DeployStackRequest) -> None:
+    """Refuse an attempt a deploy of another stack, and one that may lose data."""
+    follow = calling_follow(view)
+    if follow is None:
+        return
+    if request.name != name_of(follow):
+        raise DeniedError(f"The follow of {name_of(follow)} may deploy only that stack.")
+    consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
+    if consents or request.prune or request.recreate:
+        raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
+
+
+def refuse_takeover(view: View, changes: Iterable[StackChange]) -> None:
+    """Refuse the first attempt of a follow to change what a person has deployed, unless that is allowed.
+
+    A checkout lacks what git ignores. Without its `.env`, a database would get an empty password or a placeholder.
+    """
+    follow = calling_follow(view)
+    if follow is None or follow.may_overwrite:
+        return
+    updated = (change for change in changes if change.action == StackChange.ACTION_UPDATED)
+    if names := [f"{change.name} ({change.changed})" if change.changed else change.name for change in updated]:
+        raise RefusedError(
+            f"The commit differs from what was deployed by hand, in {first_few(names)}; it may lack a .env or other "
+            "files that git ignores",
+            Remedy(
+                action="Give the variables in the settings of the follow, or allow it to overwrite the stack.",
+                cli="follow the repository again with --env-file .env, or with --overwrite if the commit is right",
+            ),
+        )
+
+
+def repeats_failure(view: View, changes: ChangeSetBuilder, deploy: Callable[[ChangeSetBuilder], object]) -> bool:
+    """Say whether an attempt would only try again what has failed, as after a commit that changes the README."""
+    follow = calling_follow(view)
+    stack = None if follow is None or follow.attempt.is_retry else view.named(STACK, name_of(follow))
+    if stack is None or not stack.history or stack.history[0].outcome != FAILED:
+        return False
+    trial = ChangeSetBuilder(now=changes.now)
+    deploy(trial)
+    written = (change.object.service for change in trial.change_set.changes if change.kind == SERVICE.number)
+    if any(_is_started(view, service) for service in written):
+        return False
+    failed, new = stack.history[0], (_written_stack(trial) or stack).history[0]
+    return request_of(new) == request_of(failed) and new.data_ids == failed.data_ids
+
+
+def _is_started(view: View, service: Service) -> bool:
+    """Say whether a write brings back a service that a person had stopped or removed."""
+    old = view.services.get(service.id)
+    return (old is None or is_switched_off(old.spec)) and not is_switched_off(service.spec)
+
+
+def warnings_of_orphans(view: View, request: DeployStackRequest) -> Iterator[str]:
+    """Name to an attempt the services that its commit lacks, since no person sees them in `ps` after it."""
+    if calling_follow(view) is not None:
+        for orphan in orphans_of(request, members_of(view, SERVICE, request.name)):
+            name = name_of(orphan)
+            yield f"{name} is not in this commit, and keeps running; 'swarm-cli service rm {name}' removes it."
+
+
+def _written_stack(changes: ChangeSetBuilder) -> Stack | None:
+    return next((change.object.stack for change in changes.change_set.changes if change.kind == STACK.number), None)
+
+
+def record_attempt(view: View, changes: ChangeSetBuilder) -> None:
+    """Have a deploy end the attempt that asks for it. They commit together, and only if the follow has not changed."""
+    follow = calling_follow(view)
+    if follow is None:
+        return
+    if follow.attempt.outcome != attempts.RUNNING:
+        raise RefusedError(f"Attempt {follow.attempt.number} of the follow of {name_of(follow)} has deployed already.")
+    stack = _written_stack(changes) or view.named(STACK, name_of(follow))
+    revision = stack.history[0].number if stack is not None and stack.history else 0
+    changes.follow(attempts.deployed(follow, revision, changes.now))
+
+
+def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bool) -> list[str]:
+    """End the follow of a stack that is taken down, or suspend it if only some services are. Return the warnings."""
+    follow = view.named(STACK_FOLLOW, stack)
+    if follow is None:
+        return []
+    if not is_whole:
+        return _suspend(changes, follow, f"{_who()} took some of its services down.")
+    changes.followers.add(follow.id)
+    changes.delete(follow)
+    return [f"The stack {stack} does not follow {follow.spec.url} any more."]
+
+
+def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
+    """Suspend the follows of the stacks that a person stops or rolls back, and warn of what a commit will undo."""
+    who = calling()
+    if not view.stack_follows or who is None or who.attempt is not None:
+        return
+    decided, started = _decisions(view, changes)
+    edited = set(_edited_stacks(view, changes))
+    warnings = []
+    for stack in sorted({*decided, *started, *edited, changes.deployed_stack}):
+        follow = view.named(STACK_FOLLOW, stack)
+        if follow is None:
+            continue
+        if stack in decided:
+            warnings += _suspend(changes, follow, decided[stack])
+        elif follow.suspended:
+            warnings.append(f"The stack {stack} still does not follow its repository; {resumption(stack).cli}.")
+        elif stack == changes.deployed_stack or stack in edited:
+            if follow.is_requested or follow.fault.is_request_open:  # an earlier sync must not undo this later
+                changes.follow(attempts.voided(follow, f"{_who()} changed the stack.", changes.now))
+            warnings.append(
+                f"The stack {stack} follows {follow.spec.url}, so the next commit will overwrite this where its file "
+                f"differs; 'swarm-cli stack unfollow {stack}' prevents that."
+            )
+    if "warnings" in reply.DESCRIPTOR.fields_by_name:
+        getattr(reply, "warnings").extend(warnings)  # noqa: B009 - a field that some replies have
+
+
+def _decisions(view: View, changes: ChangeSetBuilder) -> tuple[dict[str, str], set[str]]:
+    """Return why the write suspends the follows of some stacks, and the stacks in which it starts a service."""
+    decided = dict.fromkeys(changes.stopped_stacks, f"{_who()} stopped services of the stack.")
+    started: set[str] = set()
+    if changes.deployed_stack:
+        if changes.is_rollback:  # also one that changes nothing, as after an automatic rollback
+            decided[changes.deployed_stack] = f"{_who()} rolled the stack back."
+        return decided, started
+    for change in changes.change_set.changes:
+        old = view.services.get(change.id) if change.kind == SERVICE.number and not change.delete else None
+        if old is None or old.spec.task.one_off:
+            continue
+        stack, new = old.spec.annotations.labels.get(STACK_LABEL, ""), change.object.service
+        if changes.is_rollback:
+            decided.setdefault(stack, f"{_who()} rolled {name_of(old)} back.")
+        elif is_switched_off(new.spec) and not is_switched_off(old.spec):
+            decided.setdefault(stack, f"{_who()} stopped {name_of(old)}.")
+        elif is_switched_off(old.spec) and not is_switched_off(new.spec):
+            started.add(stack)
+    return decided, started
+
+
+def _edited_stacks(view: View, changes: ChangeSetBuilder) -> Iterator[str]:
+    """Yield the stacks in which the write gives a service another spec. A restart is no such change."""
+    for change in changes.change_set.changes:
+        old = view.services.get(change.id) if change.kind == SERVICE.number and not change.delete else None
+        if old is None or old.spec.task.one_off:
+            continue
+        spec = copy_of(change.object.service.spec)
+        spec.task.force_update = old.spec.task.force_update
+        if spec != old.spec:
+            yield old.spec.annotations.labels.get(STACK_LABEL, "")
+
+
+def _suspend(changes: ChangeSetBuilder, follow: StackFollow, why: str) -> list[str]:
+    # Also one that is suspended is written, so that this conflicts with a resumption that is being committed.
+    changes.follow(attempts.suspended(follow, why, changes.now))
+    stack = name_of(follow)
+    return [f"The stack {stack} does not follow its repository for now; {resumption(stack).cli}."]
+
+
+def _who() -> str:
+    return f"User {caller_name()}"

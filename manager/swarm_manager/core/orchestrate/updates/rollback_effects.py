@@ -1,0 +1,40 @@
+"""What a rollback, or a restart after an automatic one, starts that its user may not expect."""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
+from swarm_api.objects_pb2 import Service
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
+from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
+from swarm_manager.core.state.snapshot import View
+
+
+def runs_old_version(before: View, after: View, service: Service) -> bool:
+    """Say whether rolling the service back runs a migration, or another one-shot, again."""
+    old = before.services.get(service.id)
+    if service.pending_delete or service.spec.HasField("schedule") or not runs_once(after, service):
+        return False
+    return old is None or is_replacing(old.spec, service.spec)
+
+
+def own_volumes(service: Service) -> set[str]:
+    """Return the names of the service's volumes that a node would make empty if it lacked them."""
+    mounts = () if service.pending_delete else service.spec.task.container.mounts
+    named = (mount for mount in mounts if mount.type == Mount.TYPE_VOLUME and mount.source)
+    local = (mount for mount in named if mount.volume_driver in LOCAL_VOLUME_DRIVERS)
+    return {mount.source for mount in local if not mount.volume_driver_opts}
+
+
+def released_dependents(before: View, after: View, service: Service) -> Iterator[Service]:
+    """Yield the services whose new release has waited for this one's, and starts now because this one is restarted."""
+    old = before.services.get(service.id)
+    if old is None or old.restart_asked_at == service.restart_asked_at:
+        return
+    for dependent_id in before.dependents.get(name_of(service), ()):
+        dependent = after.services[dependent_id]
+        if taken_back(before, before.services[dependent_id]) and not taken_back(after, dependent):
+            yield dependent

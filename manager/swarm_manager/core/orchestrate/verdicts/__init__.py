@@ -1,0 +1,1 @@
+"""Did it work? Start with judge.py."""

@@ -1,0 +1,88 @@
+"""What a user has to know after a failed deploy besides its cause: what serves now, and what limits the ways on."""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+
+from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
+from swarm_manager.core.orchestrate.slots.reconciler import created_ns
+from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
+from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.state.retiring import retiring_after
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def failure_notes(view: View, service: Service) -> Iterator[str]:
+    """Yield sentences about a service whose update has failed."""
+    wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
+    is_finished = bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE for task in wanted)
+    if is_job(service.spec) or (is_finished and all(map(outdated_test(view, service), wanted))):
+        return
+    if not runs_once(view, service):
+        yield _what_serves(view, service)
+    if has_failed_on_data(view, service):
+        yield (
+            "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
+            "one can still read them, or else after restoring a backup."
+        )
+    yield from overdue_notes(_tried(view, service))
+
+
+def has_failed_on_data(view: View, service: Service) -> bool:
+    """Say whether a task of the failed update has run on local data, which it may have converted."""
+    on_data = filter(has_run_on_data, _tried(view, service))
+    return bool(service.update_status.failed) and not all(map(view.is_ready, on_data))
+
+
+def _tried(view: View, service: Service) -> list[Task]:
+    began_ns = ns(service.update_status.started_at)
+    return [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
+
+
+def overdue_notes(tasks: Iterable[Task]) -> Iterator[str]:
+    """Yield a sentence that names the setting, if one of the tasks has not listened in time."""
+    if any(task.proof.HasField("overdue_at") for task in tasks):
+        yield (
+            "If it needs more time, raise deploy.update_config.x-listen-timeout (--update-listen-timeout); "
+            "if it is not meant to listen there, set that to 0."
+        )
+
+
+def held_up_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
+    """Yield a sentence that names the services which keep their earlier release, as after a failed migration."""
+    dependents = (view.services[key] for key in view.dependents.get(name_of(failed), ()))
+    stalled = (service for service in dependents if service.rollout.stalled and is_visible(service))
+    serving = (service for service in stalled if any(map(view.is_ready, view.tasks_of_service(service.id).values())))
+    if names := sorted(map(name_of, serving)):
+        yield f"Now serving: the earlier version of {', '.join(names)}."
+
+
+def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
+    """Yield a sentence for each service that the failed deploy has reported as removed, and that still works."""
+    for service in filter(is_visible, retiring_after(view, failed.id)):
+        if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
+            yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
+
+
+def _what_serves(view: View, service: Service) -> str:
+    """Say how many tasks of which version work."""
+    ready = list(filter(view.is_ready, view.tasks_of_service(service.id).values()))
+    if not ready:
+        return "No task serves now."
+    if service.HasField("restart_asked_at"):
+        return f"Now serving: {_tasks(len(ready))}."
+    outdated = sum(map(outdated_test(view, service), ready))
+    earlier = len(ready) - outdated if service.update_status.state in ROLLING_BACK else outdated
+    counts = {"earlier": earlier, "new": len(ready) - earlier}
+    parts = (f"{_tasks(count)} of the {age} version" for age, count in counts.items() if count)
+    return f"Now serving: {' and '.join(parts)}."
+
+
+def _tasks(count: int) -> str:
+    return "1 task" if count == 1 else f"{count} tasks"

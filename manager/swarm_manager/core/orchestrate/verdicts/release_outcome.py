@@ -1,0 +1,104 @@
+"""Whether a service's present release has worked. Its tasks tell that, so it is recorded before they are gone."""
+
+from swarm_api.defaults import LISTEN_TIMEOUT_S
+from swarm_api.objects_pb2 import Service, SpecOutcome, Task, UpdateStatus
+from swarm_api.spec.modes import is_job
+from swarm_api.states import is_failure, is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, PortConfig
+
+from swarm_manager.core.data.first_starts import has_long_first_start
+from swarm_manager.core.orchestrate.dependencies.start_order import update_waits_for
+from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS, probation_ns
+from swarm_manager.core.orchestrate.slots.reconciler import created_ns
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, monitor_ns
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.update_failures import monitored_since_ns
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.routes.declared import is_routed
+from swarm_manager.core.state.objects import awaits_proof, is_live, proven_since_ns, was_proven
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns, seconds_ns
+
+_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
+#: A release whose kept tasks all came later than this may have worked before them.
+_YOUNG_NS = seconds_ns(3600)
+_MAX_REASON_LENGTH = 300
+
+
+def outcome_of(view: View, service: Service, now_ns: int) -> SpecOutcome:
+    """Return how far the service's present spec has come."""
+    outcome = SpecOutcome(version=service.spec_version.index, never_worked=_never_worked(view, service, now_ns))
+    found = progress(view, service.id, now_ns)
+    is_done = found.verdict in (found.VERDICT_CONVERGED, found.VERDICT_STOPPED, found.VERDICT_PAUSED)
+    outcome.converged = (is_done or service.update_status.state in _COMPLETED) and not outcome.never_worked
+    if not outcome.converged:
+        outcome.reason = found.reason[:_MAX_REASON_LENGTH]
+    return outcome
+
+
+def is_crashing(view: View, service: Service, now_ns: int) -> bool:
+    """Say whether the release crashes in a loop or before it listens, although its dependencies are ready."""
+    if is_job(service.spec):
+        return False
+    tasks = _own_tasks(view, service)
+    crashes = _are_looping(view, service, tasks, now_ns) or _crashed_before_listening(view, service, tasks, now_ns)
+    return crashes and not update_waits_for(view, service)
+
+
+def _never_worked(view: View, service: Service, now_ns: int) -> bool:
+    tasks = _own_tasks(view, service)
+    is_in_doubt = any(is_failure(task.status) or awaits_proof(task) or has_long_first_start(task) for task in tasks)
+    if service.HasField("restart_asked_at") or not is_in_doubt:
+        return False
+    if not service.update_status.failed and min(map(created_ns, tasks)) > _released_ns(service) + _YOUNG_NS:
+        return False
+    is_outdated = outdated_test(view, service)
+
+    def has_worked(task: Task) -> bool:
+        if task.status.state == TASK_STATE_COMPLETE and not task.proof.required:
+            return True
+        if is_failure(task.status):
+            trial_ns = monitored_since_ns(task) - proven_since_ns(task) + monitor_ns(service)
+        else:
+            trial_ns = probation_ns(view, task, is_outdated)
+        return not is_job(service.spec) and was_proven(task) and _lifetime_ns(task, now_ns) >= trial_ns
+
+    return not any(map(has_worked, tasks)) or is_crashing(view, service, now_ns)
+
+
+def _are_looping(view: View, service: Service, tasks: list[Task], now_ns: int) -> bool:
+    is_outdated = outdated_test(view, service)
+
+    def is_looping(task: Task) -> bool:
+        probation = probation_ns(view, task, is_outdated)
+        has_outlived = view.is_known_to_run(task) and now_ns - proven_since_ns(task) >= probation
+        return probation > STABLE_AFTER_CRASH_NS and not has_outlived and task.status.state != TASK_STATE_COMPLETE
+
+    wanted = list(filter(is_wanted, tasks))
+    return bool(wanted) and all(map(is_looping, wanted))
+
+
+def _crashed_before_listening(view: View, service: Service, tasks: list[Task], now_ns: int) -> bool:
+    """Say whether a server has crashed, and none of its tasks has listened. A first deploy has no proof to fail."""
+    if not any(is_failure(task.status) and task.status.container.sockets.decide for task in tasks):
+        return False
+    limit_ns = seconds_ns(LISTEN_TIMEOUT_S)
+    started = (task for task in tasks if task.status.HasField("running_since"))
+    if any(task.status.container.sockets.ports or _lifetime_ns(task, now_ns) > limit_ns for task in started):
+        return False
+    has_port = any(port.protocol == PortConfig.PROTOCOL_TCP for port in service.spec.endpoint.ports)
+    return has_port or is_routed(view, service)
+
+
+def _own_tasks(view: View, service: Service) -> list[Task]:
+    is_outdated = outdated_test(view, service)
+    return [task for task in view.tasks_of_service(service.id).values() if not is_outdated(task)]
+
+
+def _lifetime_ns(task: Task, now_ns: int) -> int:
+    return (now_ns if is_live(task) else ns(task.status.timestamp)) - proven_since_ns(task)
+
+
+def _released_ns(service: Service) -> int:
+    earlier = (revision.replaced_at for revision in service.history if is_replacing(revision.spec, service.spec))
+    return ns(next(earlier, service.meta.created_at))

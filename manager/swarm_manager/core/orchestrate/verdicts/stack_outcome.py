@@ -1,0 +1,176 @@
+"""How the revisions of a stack ended, and which one a rollback returns to.
+
+A revision has succeeded once its services have converged as it deployed them.  What happens later, such as the loss of
+a node, is not its fault.  A failed one can still succeed while it is the latest, as when its migration is run again.
+"""
+
+import zlib
+from collections.abc import Iterator, Sequence
+
+from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
+from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service, Stack, StackRevision
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.states import is_failure
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.orchestrate.slots.reconciler import created_ns
+from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.updates.update import was_rolled_back
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.verdicts.release_outcome import is_crashing
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+UNFINISHED = StackRevision.OUTCOME_UNFINISHED
+SUCCEEDED = StackRevision.OUTCOME_SUCCEEDED
+FAILED = StackRevision.OUTCOME_FAILED
+
+_CONVERGED = (ServiceProgress.VERDICT_CONVERGED, ServiceProgress.VERDICT_STOPPED, ServiceProgress.VERDICT_PAUSED)
+
+
+def request_of(revision: StackRevision) -> DeployStackRequest:
+    """What was recorded, without secrets and configs."""
+    return DeployStackRequest.FromString(zlib.decompress(revision.request))
+
+
+def is_open(stack: Stack) -> bool:
+    """Say whether the stack's latest revision has yet to succeed."""
+    return bool(stack.history) and stack.history[0].outcome != SUCCEEDED
+
+
+def judged(view: View, stack: Stack, revision: StackRevision, now_ns: int) -> StackRevision:
+    """Return the stack's latest revision with its outcome as of now."""
+    latest = copy_of(revision)
+    latest.version = revision.version or stack.meta.version.index
+    worked = last_that_worked(stack.history[1:]) or StackRevision()
+    outcomes = dict(_outcomes(view, latest, worked.version, now_ns))
+    if failed := [name for name, outcome in outcomes.items() if outcome == FAILED]:
+        latest.outcome = FAILED
+        latest.failed_service = latest.failed_service or failed[0]
+    elif UNFINISHED not in outcomes.values():
+        latest.outcome = SUCCEEDED
+        latest.failed_service = ""
+    elif latest.outcome == SUCCEEDED or (latest.outcome == FAILED and _pass_a_wait(view, latest, now_ns)):
+        latest.outcome = UNFINISHED
+        latest.failed_service = ""
+    return latest
+
+
+def _pass_a_wait(view: View, revision: StackRevision, now_ns: int) -> bool:
+    """Say whether all services have converged with the containers of this revision."""
+    services = (view.named(SERVICE, deployed.annotations.name) for deployed in request_of(revision).services)
+    return all(
+        service is not None
+        and _release_version(service) <= revision.version
+        and progress(view, service.id, now_ns).verdict == ServiceProgress.VERDICT_CONVERGED
+        for service in services
+    )
+
+
+def last_that_worked(revisions: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the newest revision that succeeded. One from before outcomes were recorded counts too."""
+    return next((revision for revision in revisions if revision.outcome not in (FAILED, UNFINISHED)), None)
+
+
+def one_step_back(view: View, history: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the revision that worked before what runs now, and never one that a rollback has left."""
+    latest = history[0]
+    if latest.outcome == SUCCEEDED and is_changed_by_hand(view, latest):
+        return latest
+    kept = {revision.number: revision for revision in history}
+    if latest.restores and latest.outcome != SUCCEEDED:
+        return kept.get(latest.restores)  # the last step is not done yet
+    origin = latest.number
+    while origin in kept and kept[origin].restores:
+        origin = kept[origin].restores
+    return last_that_worked([revision for revision in history if revision.number < origin])
+
+
+def is_changed_by_hand(view: View, revision: StackRevision) -> bool:
+    """Say whether a service has got other containers since the latest revision, as by `service update`."""
+    for deployed in request_of(revision).services:
+        service = view.named(SERVICE, deployed.annotations.name)
+        if service is None or _release_version(service) <= revision.version:
+            continue
+        if _essentials(service.spec)[:-1] != _essentials(deployed)[:-1]:  # a stop does not count
+            return True
+    return False
+
+
+def way_back(view: View, service: Service) -> Remedy | None:
+    """Return how to undo the deploy that gave the service its containers, if that deploy has not succeeded."""
+    stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
+    if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
+        return None
+    if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
+        return None
+    name = name_of(stack)
+    action = f"Roll the stack {name} back to revision {worked.number}"
+    cli = f"go back to revision {worked.number} with 'swarm-cli stack rollback {name}'"
+    follow = view.named(STACK_FOLLOW, name)
+    if follow is None or follow.suspended:
+        action, cli = f"{action}, or deploy a corrected version.", f"{cli}, or deploy a corrected version"
+    else:
+        action = f"{action}, which stops further commits from being deployed. Or just push a correction."
+        cli = f"push a correction, or {cli}, which stops further commits from being deployed"
+    return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
+
+
+def _outcomes(
+    view: View, revision: StackRevision, worked_version: int, now_ns: int
+) -> Iterator[tuple[str, StackRevision.Outcome.ValueType]]:
+    """Yield the outcome of each service that has changed since the last revision that worked."""
+    has_succeeded = revision.outcome == SUCCEEDED
+    for deployed in request_of(revision).services:
+        name = deployed.annotations.name
+        service = view.named(SERVICE, name)
+        if service is None:
+            yield name, SUCCEEDED if has_succeeded else UNFINISHED
+        elif worked_version < _release_version(service) <= revision.version and is_crashing(view, service, now_ns):
+            # Also after it ran for long enough to converge. While its latest try passes a wait, that is open.
+            yield name, UNFINISHED if progress(view, service.id, now_ns).verdict in _CONVERGED else FAILED
+        elif not has_succeeded and service.spec_version.index > worked_version:
+            yield name, _outcome(view, service, deployed, revision, now_ns)
+
+
+def _outcome(
+    view: View, service: Service, deployed: ServiceSpec, revision: StackRevision, now_ns: int
+) -> StackRevision.Outcome.ValueType:
+    update = service.update_status
+    if was_rolled_back(service, revision.version) and _release_version(service) > revision.version:
+        return FAILED
+    if _essentials(service.spec) != _essentials(deployed):
+        was_stopped_before = is_switched_off(service.spec) and service.spec_version.index < revision.version
+        return SUCCEEDED if was_stopped_before else UNFINISHED
+    verdict = progress(view, service.id, now_ns).verdict
+    if verdict in _CONVERGED:
+        return UNFINISHED if is_held_back(service) else SUCCEEDED
+    of_update = (
+        task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
+    )
+    has_failures = any(is_failure(task.status) or task.status.unready for task in of_update)
+    if (verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and has_failures) or update.failed:
+        return FAILED
+    return FAILED if verdict == ServiceProgress.VERDICT_FAILED else UNFINISHED
+
+
+def _essentials(spec: ServiceSpec) -> tuple[object, ...]:
+    """Return what a user may have corrected by hand. A revision lacks the ids that a stored spec has."""
+    container = copy_of(spec.task.container)
+    container.ClearField("secrets")
+    container.ClearField("configs")
+    return container, spec.task.placement, spec.task.resources, is_switched_off(spec)
+
+
+def _release_version(service: Service) -> int:
+    """Return the version of the state in which the service got its present containers."""
+    version = service.spec_version.index
+    for revision in service.history:
+        if is_replacing(revision.spec, service.spec):
+            break
+        version = revision.version.index
+    return version

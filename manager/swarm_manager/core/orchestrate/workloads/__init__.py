@@ -1,0 +1,1 @@
+"""Services that are not simply kept running: jobs, schedules and the containers of `docker run`."""
