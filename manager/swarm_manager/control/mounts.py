@@ -43,7 +43,7 @@ from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
-from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.steps import keep_order, release_files
 from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads
@@ -156,7 +156,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
         _untie_excluded(view, service, terms, changes.now)
         if not service.spec.task.one_off:
             terms.findings.warnings.extend(other_files_warnings(after, service))
-        terms.findings.warnings.extend(unkept_folders(after, view.tasks_of_service(service.id).values()))
+        terms.findings.warnings.extend(unpinned_folders(after, view.tasks_of_service(service.id).values()))
     names = set(map(name_of, services))
     for record in terms.records.values():
         _store(after, changes, without_services(record, names.intersection(record.left_by)))

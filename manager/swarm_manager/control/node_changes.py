@@ -23,7 +23,7 @@ from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
-from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView
@@ -47,7 +47,7 @@ class NodeChangeRpcs(ServicerBase):
         refusals = blockers(view, changes, is_visible)
         stranded = (describe_stranded(view, stranded, is_visible) for stranded in found.stranded)
         return PreviewNodeChangesResponse(
-            stranded=dict.fromkeys([*stranded, *unkept_folders(view, filter(is_visible, found.moving))]),
+            stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
             moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),

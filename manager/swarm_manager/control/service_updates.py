@@ -12,7 +12,7 @@ from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import Remedy, Share, TaskState
 
 from swarm_manager.core.orchestrate.slots.budget import has_budget
-from swarm_manager.core.orchestrate.specs.canary import is_held_back, promote, size_of, start_or_continue
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.spec_changes import (
     is_other_job,
@@ -137,7 +137,7 @@ def requested_canary(view: View, service: Service, spec: ServiceSpec, request: U
     name = service.spec.annotations.name
     if spec.WhichOneof("mode") not in _MODES_WITH_CANARY:
         raise RefusedError(f"Service {name} is a job, whose tasks are not replaced; update it without a canary.")
-    if not is_held_back(service):
+    if not has_unpromoted_canary(service):
         _refuse_starting_canary(service, spec)
     _refuse_canary_of_all(view, service, spec, request.canary)
     return request.canary
@@ -217,7 +217,7 @@ def promoted(service: Service, who: str, at: Timestamp) -> Service:
     """The service with its canary's spec rolled out to all tasks."""
     if not service.HasField("canary"):
         raise RefusedError(f"Service {service.spec.annotations.name} has no canary that could be promoted.")
-    if not is_held_back(service):
+    if not has_unpromoted_canary(service):
         return service
     changed = copy_of(service)
     promote(changed, who, at)

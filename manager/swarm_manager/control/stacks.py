@@ -84,7 +84,7 @@ from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.dependencies.missing_images import hold_for_missing_images
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout_after_deploy
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
@@ -371,7 +371,7 @@ class Deployment:
         return replaced
 
     def _remove_network(self, network: Network) -> None:
-        canaries = filter(is_held_back, members_of(self._txn, SERVICE, self._request.name))
+        canaries = filter(has_unpromoted_canary, members_of(self._txn, SERVICE, self._request.name))
         staying = [one for one in canaries if network.id in references(one.canary.stable.task)]
         remedy = "its subnet passes to another network only when all leave it at once, without a canary"
         users = (user for user in users_of(self._txn, network.id) if network.id in references(user.spec.task))

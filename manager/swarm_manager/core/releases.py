@@ -8,15 +8,15 @@ lists, and this module reads them.
 from collections.abc import Collection, Iterable
 from hashlib import sha256
 
-from swarm_api.objects_pb2 import Rollout, Service, SpecRevision, Task, UpdateStatus
+from swarm_api.objects_pb2 import Rollout, Service, SpecRevision, Task
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.update_states import COMPLETED
 
 _DIGEST_BYTES = 8
-_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
 def digest_of(spec: ServiceSpec) -> bytes:
@@ -68,7 +68,7 @@ def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
 
 def specs_in_use(service: Service) -> list[ServiceSpec]:
     """Return the specs whose volumes, secrets and networks the service needs: also those that a slot may get again."""
-    is_over = service.update_status.state in _COMPLETED and not service.rollout.stalled  # the next plan lets them go
+    is_over = service.update_status.state in COMPLETED and not service.rollout.stalled  # the next plan lets them go
     held = () if is_over else held_revisions(service).values()
     return [service.spec, *(revision.spec for revision in held)]
 

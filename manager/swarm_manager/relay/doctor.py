@@ -43,7 +43,7 @@ from swarm_manager.control.routes import sees_route
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.warnings import Problem, problems
-from swarm_manager.core.orchestrate.slot_data.unkept_folders import unkept_folders
+from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.overview.backups import backup_check
 from swarm_manager.core.overview.route_checks import (
     dns_checks,
@@ -107,7 +107,7 @@ class DoctorRpcs:
                 found += proxy_checks(view, node.id)
                 own_copies = (covered for covered in copies if covered.copy.node_id == node.id)
                 found.append(backup_check(view, own_copies, int(time.time()), zone_of))
-                unkept = unkept_folders(view, filter(is_visible, view.tasks_on_node(node.id).values()))
+                unkept = unpinned_folders(view, filter(is_visible, view.tasks_on_node(node.id).values()))
                 found += (Check(subject=Check.SUBJECT_DISK, result=Check.RESULT_WARNING, finding=one) for one in unkept)
             except _NO_ANSWER as error:
                 finding = f"It cannot be checked from here. {str(error) or 'It does not answer in time.'}"

@@ -19,8 +19,8 @@ from swarm_manager.core.quotas import growths
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
+from swarm_manager.core.state.update_states import UNDER_WAY
 
-_UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
 #: These may last for days. New slots get the release that works, but a removal might take its last tasks.
 _UNFINISHED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_CANARY})
 
@@ -45,7 +45,7 @@ def allowed_step(view: View, service: Service, wanted: int, now: Timestamp, ids:
         return Step(present)
     if reason := why_fixed(view, service):
         return Step(present, reason)
-    if service.update_status.state in _UNDER_WAY:
+    if service.update_status.state in UNDER_WAY:
         return Step(present, "an update is under way")
     if wanted < present:
         return _shrunk(view, service, wanted)

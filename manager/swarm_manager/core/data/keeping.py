@@ -31,7 +31,7 @@ class Write(NamedTuple):
     path: str
 
 
-def keepings(view: View, service: Service) -> dict[str, Keeping]:
+def pin_policies(view: View, service: Service) -> dict[str, Keeping]:
     """Return the terms of each data folder of the service, by its path with templates."""
     spec = admitted_spec(service)
     if not spec.task.container.mounts or spec.task.one_off or spec.task.standalone.auto_remove:

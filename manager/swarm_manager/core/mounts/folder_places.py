@@ -44,7 +44,7 @@ from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.mounts.path_facts import Nodes, PathFacts, node_names, written_copies
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
 from swarm_manager.core.mounts.stack_fellows import meeting_place
-from swarm_manager.core.orchestrate.slot_data.unkept_folders import warnings_about
+from swarm_manager.core.orchestrate.slot_data.unpinned_folders import warnings_about
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.volumes.data_search import newcomers
 from swarm_manager.core.state.members import members_of

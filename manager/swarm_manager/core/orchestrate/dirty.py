@@ -42,7 +42,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.data.claims import claims_on
 from swarm_manager.core.data.copies import BLOCKED
 from swarm_manager.core.data.folders import holds_slots
-from swarm_manager.core.data.keeping import has_unjudged_writes, keepings
+from swarm_manager.core.data.keeping import has_unjudged_writes, pin_policies
 from swarm_manager.core.data.project_folders import services_with
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import newly_written
@@ -219,7 +219,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)
         or wants_moves(view, service)
-        or any(keeping.has_backups for keeping in keepings(view, service).values())  # its start ties its slot
+        or any(keeping.has_backups for keeping in pin_policies(view, service).values())  # its start ties its slot
     )
 
 

@@ -31,12 +31,13 @@ from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.rollout import keep_rollout
-from swarm_manager.core.orchestrate.updates.update import IN_PROGRESS, Update
+from swarm_manager.core.orchestrate.updates.update import Update
 from swarm_manager.core.orchestrate.workloads.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.workloads.jobs import is_abandoned_or_over, run_job
 from swarm_manager.core.orchestrate.workloads.standalone import keep_container
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.update_states import IN_PROGRESS
 
 
 def orchestrate(txn: PlanningTransaction, service_id: str) -> None:

@@ -7,13 +7,13 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import Problem
 from swarm_api.spec.modes import is_job
 
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
 from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.names import urls_of
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 #: An alert is stored several times, and many services may have one at once.
 MAX_SERVICES, _MAX_SITES_OF_NODE, _MAX_SITES_OF_SERVICE, _MAX_URL = 50, 20, 5, 120

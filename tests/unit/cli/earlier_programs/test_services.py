@@ -3,7 +3,7 @@
 import pytest
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.releases import VERSION, Release
-from swarm_manager.core.data.keeping import keepings
+from swarm_manager.core.data.keeping import pin_policies
 from swarm_manager.core.dispatch.assignments import assignments_for
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports, node_seen
@@ -51,8 +51,8 @@ def test_the_slot_names_of_0_3_wait_for_health(cluster, swarm, upgrade, minor, n
 @pytest.mark.parametrize("minor", [3, 4])
 def test_only_a_later_service_stays_with_a_folder_that_it_writes(cluster, upgrade, minor):
     upgrade(minor, "--mount", "type=bind,src=/srv/db,dst=/d", "db:1")
-    assert not keepings(cluster.snapshot, cluster.service("before"))["/srv/db"].once_written
-    assert keepings(cluster.snapshot, cluster.service("after"))["/srv/db"].once_written
+    assert not pin_policies(cluster.snapshot, cluster.service("before"))["/srv/db"].once_written
+    assert pin_policies(cluster.snapshot, cluster.service("after"))["/srv/db"].once_written
 
 
 def shut_down(core, is_planned_in_time):

@@ -24,7 +24,7 @@ def has_fallen_back(view: View, service: Service) -> bool:
     return bool(wanted) and all(map(outdated_test(view, service), wanted))
 
 
-def does_without(view: View, service: Service, dependency: ServiceDependency) -> bool:
+def accepts_old_dependency(view: View, service: Service, dependency: ServiceDependency) -> bool:
     """Say whether the service's update or restart takes the earlier release of a dependency that has fallen back."""
     needed = view.referred_to(SERVICE, dependency.service)
     if needed is None or not has_fallen_back(view, needed):

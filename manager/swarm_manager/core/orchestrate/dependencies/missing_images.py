@@ -19,10 +19,11 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK, is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 _ByName = dict[str, Service]
 

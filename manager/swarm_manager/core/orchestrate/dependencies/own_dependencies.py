@@ -18,7 +18,7 @@ from swarm_api.objects_pb2 import Rollout, Service
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import ConfigReference
 
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK, is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.releases import (
     digest_of,
     held_revisions,
@@ -31,6 +31,7 @@ from swarm_manager.core.releases import (
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 
 class _Traits(NamedTuple):

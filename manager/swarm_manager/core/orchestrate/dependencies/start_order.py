@@ -25,7 +25,7 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
-from swarm_manager.core.orchestrate.dependencies.failed_dependencies import does_without, has_fallen_back
+from swarm_manager.core.orchestrate.dependencies.failed_dependencies import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.dependencies.missing_images import awaited_image, service_without_image
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back, with_new_releases
 from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import unproven_dependency
@@ -101,7 +101,7 @@ def update_waits_for(view: View, service: Service) -> str:
     """
     if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    awaited = (need for need in service.spec.depends_on if not does_without(view, service, need))
+    awaited = (need for need in service.spec.depends_on if not accepts_old_dependency(view, service, need))
     reason = taken_back(view, service) or awaited_image(view, service) or _first_missing(view, awaited)
     return reason or unproven_dependency(view, service)
 
@@ -141,7 +141,7 @@ def _awaited_dependencies(view: View, service: Service) -> Iterator[Service]:
         return
     for dependency in service.spec.depends_on:
         needed = view.referred_to(SERVICE, dependency.service)
-        if needed is None or does_without(view, service, dependency):
+        if needed is None or accepts_old_dependency(view, service, dependency):
             continue
         if _missing(view, dependency, bool, any_version=False):
             yield needed

@@ -62,7 +62,7 @@ def _task_at_stake(view: View, service: Service) -> Task | None:
 def _may_need_update_of(view: View, needed: Service, service: Service, old: Task) -> bool:
     """Say whether the dependency may listen only once the service has its new tasks."""
     spec = service.spec.task
-    if _are_fellows(view, needed, service, old) or _gains_names(service, old):
+    if _are_cluster_peers(view, needed, service, old) or _gains_names(service, old):
         return True
     if shared_service(spec) or shared_service(needed.spec.task) == name_of(service):
         return True
@@ -70,7 +70,7 @@ def _may_need_update_of(view: View, needed: Service, service: Service, old: Task
     return any(need.service != name_of(needed) for sidecar in sidecars for need in sidecar.spec.depends_on)
 
 
-def _are_fellows(view: View, needed: Service, service: Service, old: Task) -> bool:
+def _are_cluster_peers(view: View, needed: Service, service: Service, old: Task) -> bool:
     """Say whether both look like members of one cluster, and not like a front and a backend from one image."""
     if _program(service.spec.task) != _program(needed.spec.task) or _exposure(service) > _exposure(needed):
         return False

@@ -21,7 +21,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
 
 from swarm_manager.core.orchestrate.readiness.awaited_ports import awaited_ports, open_ports
-from swarm_manager.core.orchestrate.readiness.forerunners import forerunner_of
+from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.releases import release_of, release_of_task, revisions_of
 from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.own_router import reads_labels
@@ -34,7 +34,7 @@ from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_n
 MOMENT_NS = seconds_ns(UPDATE_MONITOR_S)
 
 
-class Witnesses:
+class PortBaseline:
     """Says what the new tasks of a service have to show, for one plan."""
 
     def __init__(self, view: View, service: Service) -> None:
@@ -64,8 +64,8 @@ class Witnesses:
     def _by_release(self) -> dict[bytes, list[Task]]:
         """The witnesses of each release: those that run, or else the last one that listened. Running ones are first."""
         tasks = list(self._view.tasks_of_service(self._service.id).values())
-        if not any(map(was_proven, tasks)) and (forerunner := forerunner_of(self._view, self._service)):
-            tasks = list(self._view.tasks_of_service(forerunner.id).values())
+        if not any(map(was_proven, tasks)) and (old_service := renamed_from(self._view, self._service)):
+            tasks = list(self._view.tasks_of_service(old_service.id).values())
         proven = [task for task in tasks if task.status.container.HasField("sockets") and was_proven(task)]
         proven.sort(key=lambda task: (is_live(task), proven_since_ns(task), task.id), reverse=True)
         samples = {task.spec_version.index: task for task in proven}

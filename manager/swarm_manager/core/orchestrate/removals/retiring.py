@@ -22,8 +22,8 @@ from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import (
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.removals.stale_clients import restart_stale_clients
 from swarm_manager.core.orchestrate.slots.probation import probation_ns
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK, is_switched_off
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.volumes.found_data import lacks_data
@@ -45,6 +45,7 @@ from swarm_manager.core.state.retiring import retiring_after, retiring_services
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.transaction import Transaction
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 _CONVERGED = (ServiceProgress.VERDICT_CONVERGED, ServiceProgress.VERDICT_PAUSED)
 
@@ -55,7 +56,7 @@ def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
     heirs = {heir for service in services for heir in service.retiring.heirs}
     has_converged = cache(partial(_has_converged, txn, heirs))
     pruned = (service for service in services if service.retiring.pruned)
-    in_the_way = _in_the_way(txn, [service for service in pruned if not _has_failed(txn, service)])
+    in_the_way = _in_the_way(txn, [service for service in pruned if not _has_failed_update(txn, service)])
     changes = []
     for service in services:
         changed = copy_of(service)
@@ -102,7 +103,7 @@ def give_way(view: View, service: Service) -> None:
 
 def _has_succeeded(view: View, service: Service, has_converged: Callable[[str], bool]) -> bool:
     for awaited in map(view.services.get, service.retiring.awaited):
-        if awaited is None or is_switched_off(awaited.spec) or is_held_back(awaited):
+        if awaited is None or is_switched_off(awaited.spec) or has_unpromoted_canary(awaited):
             return False
         update = awaited.update_status
         was_undone = update.state in ROLLING_BACK and ns(update.started_at) > ns(service.retiring.asked_at)
@@ -111,7 +112,7 @@ def _has_succeeded(view: View, service: Service, has_converged: Callable[[str], 
     return all(map(has_converged, service.retiring.awaited))
 
 
-def _has_failed(view: View, pruned: Service) -> bool:
+def _has_failed_update(view: View, pruned: Service) -> bool:
     """Say whether an update of the deploy has failed. Its old release may need the pruned service."""
     awaited = filter(None, map(view.services.get, pruned.retiring.awaited))
     return any(service.update_status.failed and service.id not in pruned.retiring.heirs for service in awaited)

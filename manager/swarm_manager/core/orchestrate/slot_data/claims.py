@@ -34,7 +34,7 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import Copy, checks_data, copy_on, holds_data, records_named
 from swarm_manager.core.data.folders import held_folders, holds_slots, is_tied, recorded_nodes, untie
-from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, keepings, writes_of
+from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, pin_policies, writes_of
 from swarm_manager.core.data.mounts import bound_paths, has_local_data, machine_paths
 from swarm_manager.core.orchestrate.slot_data.late_writes import precedence, replace_successors, was_succeeded
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
@@ -55,7 +55,7 @@ MAX_UNUSED_FOLDERS = 256  # a forgotten one is still found by its files, while i
 def record_claims(txn: PlanningTransaction, service_id: str) -> None:
     """Bring the claims of a service or container up to date."""
     service = txn.services.get(service_id)
-    if service is None or not (terms := keepings(txn, service)):
+    if service is None or not (terms := pin_policies(txn, service)):
         return
     for source, keeping in () if service.pending_delete else terms.items():
         for known in records_named(txn, source) or [_new_folder(source)]:

@@ -15,10 +15,10 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPol
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
-from swarm_manager.core.orchestrate.readiness.proofs import Witnesses
+from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.parted_tasks import networks_to_join, own_networks
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, kept_revision
-from swarm_manager.core.orchestrate.specs.canary import is_held_back, side_of, stable_side
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, side_of, stable_side
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.orchestrate.volumes.data_waits import awaits_writer
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
@@ -95,12 +95,12 @@ class ServiceReconciler:
         self.service = service
         self.restart = restart_policy(service)
         self.slots: dict[SlotKey, Slot] = {}
-        has_stable_side = is_held_back(service) and is_admitted(service, service.canary.stable)
+        has_stable_side = has_unpromoted_canary(service) and is_admitted(service, service.canary.stable)
         #: The service as it is for tasks outside a canary; None: there is no canary, or it includes all tasks.
         self.stable = stable_side(service) if has_stable_side else None
         self._releases: dict[int, bytes] = {}
         self._templates: dict[int, Task] = {}
-        self._witnesses = Witnesses(txn, service)
+        self._port_baseline = PortBaseline(txn, service)
         for task_id, task in txn.tasks_of_service(service.id).items():
             self.slot(slot_key(task)).tasks[task_id] = task
 
@@ -233,7 +233,7 @@ class ServiceReconciler:
             iteration = replaces.job_iteration.index if iteration is None else iteration
             if self.release_of(task) == self.release_of(replaces) and fallback_revision(txn, self.service, replaces):
                 task.fallback.CopyFrom(replaces.fallback)
-        if self.knows_turns_and_proofs and (proof := self._witnesses.proof_for(task, replaces)) is not None:
+        if self.knows_turns_and_proofs and (proof := self._port_baseline.proof_for(task, replaces)) is not None:
             task.proof.CopyFrom(proof)
         if iteration:
             task.job_iteration.index = iteration

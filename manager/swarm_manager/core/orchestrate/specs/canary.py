@@ -24,7 +24,7 @@ from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.objects import copy_of
 
 
-def is_held_back(service: Service) -> bool:
+def has_unpromoted_canary(service: Service) -> bool:
     """Whether some tasks do not get the service's current spec yet."""
     return service.HasField("canary") and not service.canary.promoted
 
@@ -66,7 +66,7 @@ def start_or_continue(before: Service, changed: Service, requested: Share | None
         _copy_replicas(before, changed)
         return
     configured = changed.spec.update.canary if changed.spec.update.HasField("canary") else None
-    share = requested or (before.canary.share if is_held_back(before) else None) or configured
+    share = requested or (before.canary.share if has_unpromoted_canary(before) else None) or configured
     replicas = int(changed.spec.replicated.replicas)
     is_for_all = share is not None and changed.spec.HasField("replicated") and size_of(share, replicas) == replicas
     if share is None or (is_for_all and not before.HasField("canary")):

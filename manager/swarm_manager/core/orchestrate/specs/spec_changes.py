@@ -4,7 +4,7 @@ The proposer of the change decides this and writes it into the same entry; the s
 """
 
 from swarm_api.defaults import UPDATE_MONITOR_S
-from swarm_api.objects_pb2 import Service, SpecRevision, UpdateStatus
+from swarm_api.objects_pb2 import Service, SpecRevision
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
@@ -15,10 +15,7 @@ from swarm_manager.core.releases import is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import duration_ns, seconds_ns
-
-ROLLING_BACK = frozenset(
-    {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
-)
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 
 def config_in_force(service: Service) -> UpdateConfig:

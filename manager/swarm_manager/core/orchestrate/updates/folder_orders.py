@@ -104,11 +104,13 @@ def spec_with_due_files(view: View, folder: str, services: Sequence[Service]) ->
     latest = _digests(spec)[folder]
     updated = [service for service in services if _digests(service.spec.task)[folder] == latest]
     # With the earlier files, a migration would report a success that is not one.
-    if any(_is_migrating(view, service) for service in updated) or not any(_has_failed(view, one) for one in updated):
+    if any(_is_migrating(view, service) for service in updated) or not any(
+        _has_failed_release(view, one) for one in updated
+    ):
         return spec
     running: dict[int, TaskSpec] = {}  # by the version that brought their files
     for service in services:
-        if service in updated and not _has_failed(view, service):  # its update goes on
+        if service in updated and not _has_failed_release(view, service):  # its update goes on
             continue
         earlier = (task for task in _present_tasks(view, service) if _digests(task.spec).get(folder, latest) != latest)
         if oldest := min(earlier, key=lambda task: task.spec_version.index, default=None):
@@ -128,7 +130,7 @@ def _is_migrating(view: View, service: Service) -> bool:
     return _is_migration(view, service) and any(map(_may_run, _present_tasks(view, service)))
 
 
-def _has_failed(view: View, service: Service) -> bool:
+def _has_failed_release(view: View, service: Service) -> bool:
     if not _is_migration(view, service):
         return service.update_status.failed or blocking_service(view, service) is not None
     ended = (task for task in view.tasks_of_service(service.id).values() if not is_live(task))

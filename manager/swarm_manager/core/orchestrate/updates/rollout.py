@@ -15,7 +15,7 @@ from swarm_manager.core.orchestrate.dependencies.start_order import update_waits
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns, slot_key
 from swarm_manager.core.orchestrate.slots.slot_release import has_fallback
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK, is_switched_off
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.releases import (
     is_admitted,
@@ -28,8 +28,8 @@ from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_assigned, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.update_states import COMPLETED, ROLLING_BACK
 
-_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 _HUNG_AFTER_NS = 30 * SECOND_NS
 
 
@@ -89,7 +89,7 @@ def _is_stalled(txn: PlanningTransaction, service: Service) -> bool:
     if not is_admitted(service, service.spec):
         return True
     state = service.update_status.state
-    if is_job(service.spec) or state in ROLLING_BACK or state in _COMPLETED:
+    if is_job(service.spec) or state in ROLLING_BACK or state in COMPLETED:
         return False
     return state == UpdateStatus.STATE_PAUSED or bool(update_waits_for(txn, service))
 
@@ -130,7 +130,7 @@ def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
     if is_job(service.spec):  # its slots end with each run, so only a schedule has something to go on with
         latest = sorted(candidates, key=lambda held: held.version)[-1:]
         return latest if is_stalled and service.spec.HasField("schedule") else []
-    if service.update_status.state in _COMPLETED and not is_stalled:
+    if service.update_status.state in COMPLETED and not is_stalled:
         return []
     tasks = [task for slot in reconciler.in_order() for task in _present_tasks(slot, service, is_new=is_new)]
     if is_stalled and not is_new and (is_switched_off(service.spec) or not tasks):

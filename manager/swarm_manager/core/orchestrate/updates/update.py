@@ -50,7 +50,6 @@ from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.slots.turns import can_take_over
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.spec_changes import (
-    ROLLING_BACK,
     config_in_force,
     is_replacing,
     monitor_ns,
@@ -72,11 +71,8 @@ from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, wa
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, is_live, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.update_states import IN_PROGRESS, PAUSED, ROLLING_BACK, UNDER_WAY
 
-#: The states in which an update replaces or monitors tasks.
-IN_PROGRESS = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY, UpdateStatus.STATE_ROLLBACK_STARTED})
-_REPLACING = IN_PROGRESS - {UpdateStatus.STATE_CANARY}
-_PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 _USUAL_START_NS = seconds_ns(60)
 
 
@@ -92,11 +88,11 @@ class Update:
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
         self._take_step()
-        if self._status.state in _PAUSED and self._status.failed:
+        if self._status.state in PAUSED and self._status.failed:
             with_dependency = bool(fallen_dependency(self._reconciler))
             for slot, _ in self._slots.filled:
                 fall_back(self._reconciler, slot, with_dependency=with_dependency)
-        elif self._status.state in _PAUSED and self._slots.turns():
+        elif self._status.state in PAUSED and self._slots.turns():
             self._take_turns(self._slots.busy())
         self._note_budget()
 
@@ -177,7 +173,7 @@ class Update:
         state = self._status.state
         if state in IN_PROGRESS:
             return True
-        if state in _PAUSED or not (
+        if state in PAUSED or not (
             self._slots.turns() or any(self._is_outdated(task) for _, task in self._slots.filled)
         ):
             return False
@@ -292,7 +288,7 @@ class Update:
 
     def _note_budget(self) -> None:
         reconciler = self._reconciler
-        is_bound = self._status.state in _REPLACING and not self._status.ignores_budget
+        is_bound = self._status.state in UNDER_WAY and not self._status.ignores_budget
         why = self._why_blocked() if is_bound and has_budget(reconciler.txn, reconciler.service) else ""
         if why != self._status.blocked_by:
             reconciler.service = copy_of(reconciler.service)
@@ -395,7 +391,7 @@ class Update:
         status = new.update_status
         status.state = state
         status.message = message
-        status.failed = state in _PAUSED
+        status.failed = state in PAUSED
         status.ClearField("completed_at")
         if not continues:
             status.ClearField("awaits_images_of")
@@ -403,12 +399,12 @@ class Update:
             status.started_at.CopyFrom(self._reconciler.txn.now)
             status.ClearField("resumed_at")
             status.ignores_budget = False
-        elif state not in _PAUSED and not continues:
+        elif state not in PAUSED and not continues:
             status.completed_at.CopyFrom(self._reconciler.txn.now)
             new.ClearField("canary")
             if not new.rollout.stalled:
                 del new.rollout.held[:]
-        if state not in (*_PAUSED, *_REPLACING):
+        if state not in (*PAUSED, *UNDER_WAY):
             status.ignores_budget = False
             new.ClearField("restart_asked_at")
         self._reconciler.service = new

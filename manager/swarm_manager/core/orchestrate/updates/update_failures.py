@@ -24,11 +24,11 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_S
 
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
 from swarm_manager.core.data.template_values import values_on
-from swarm_manager.core.orchestrate.dependencies.failed_dependencies import does_without, has_fallen_back
+from swarm_manager.core.orchestrate.dependencies.failed_dependencies import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, has_fallback, new_fallback
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -54,7 +54,7 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
     if failed_ns < ns(reconciler.service.update_status.resumed_at):
         return False
-    if is_held_back(reconciler.service) and is_failure(task.status) and not task.status.interrupted:
+    if has_unpromoted_canary(reconciler.service) and is_failure(task.status) and not task.status.interrupted:
         return True
     return not was_proven(task) or failed_ns - monitored_since_ns(task) <= monitor_ns(reconciler.service)
 
@@ -118,7 +118,7 @@ def fallen_dependency(reconciler: ServiceReconciler) -> str:
         new = list(filterfalse(reconciler.is_outdated, wanted))
         began_ns = ns(needed.update_status.started_at)
         can_go_back = bool(new) and all(created_ns(task) >= began_ns and has_fallback(service, task) for task in new)
-        if can_go_back and not does_without(txn, service, dependency):
+        if can_go_back and not accepts_old_dependency(txn, service, dependency):
             return dependency.service
     return ""
 

@@ -18,16 +18,13 @@ from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.outages import is_left_out
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.specs.canary import size_of
-from swarm_manager.core.orchestrate.specs.spec_changes import (
-    ROLLING_BACK,
-    config_in_force,
-    monitor_ns,
-)
+from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.updates.availability import is_down, runs
 from swarm_manager.core.orchestrate.updates.update_failures import fails_update, is_of_update
 from swarm_manager.core.schedule.pipeline import outgoing_task, waits_for_node
 from swarm_manager.core.state.objects import is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.times import duration_ns, ns
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 #: Each successor without a node holds addresses, and so many of them mean that the release fits nowhere.
 _MAX_WITHOUT_NODE = 16

@@ -7,7 +7,7 @@ answer may come back, and a program may crash until its database has started, so
 from swarm_api.defaults import LISTEN_TIMEOUT_S
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
+from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_failure, is_wanted, problem_of
 from swarm_api.types_pb2 import TASK_STATE_FAILED
@@ -18,11 +18,11 @@ from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import has_started, is_live, is_proven, proven_since_ns
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.update_states import UNDER_WAY
 
 _REFUSALS = 2  # the first pull may have begun before the write
 _CRASHES = 3
 _CRASHING_NS = seconds_ns(30)
-_UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
 
 
 def latest_failure(view: View, service: Service) -> str:
@@ -33,7 +33,7 @@ def latest_failure(view: View, service: Service) -> str:
 
 def is_at_dead_end(view: View, service: Service, since_version: int) -> bool:
     """Say whether the service's image is refused, or its program crashes at every start."""
-    if service.update_status.state in _UNDER_WAY:  # the update decides what follows from a failure
+    if service.update_status.state in UNDER_WAY:  # the update decides what follows from a failure
         return False
     tasks = view.tasks_of_service(service.id).values()
     if any(map(has_started, tasks)):

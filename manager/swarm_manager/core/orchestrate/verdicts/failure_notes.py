@@ -11,11 +11,11 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
-from swarm_manager.core.orchestrate.specs.spec_changes import ROLLING_BACK
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.update_states import ROLLING_BACK
 
 
 def failure_notes(view: View, service: Service) -> Iterator[str]:

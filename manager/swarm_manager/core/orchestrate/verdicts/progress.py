@@ -28,8 +28,8 @@ from swarm_manager.core.data.unapplied_files import files_not_applied, not_appli
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
 from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service, update_waits_for
-from swarm_manager.core.orchestrate.readiness.forerunners import forerunner_of
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
+from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
 from swarm_manager.core.orchestrate.slots.budget import way_past
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
@@ -46,7 +46,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import (
 )
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending, may_be_held, time_to_stop_ns
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.volumes.data_search import newcomers
@@ -59,6 +59,7 @@ from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live,
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
+from swarm_manager.core.state.update_states import PAUSED, UNDER_WAY
 
 #: How long a task must have run to count: a container that exits at once is not running.
 STABLE_NS = SECOND_NS // 2
@@ -67,8 +68,6 @@ _FALLBACK_NS = 60 * SECOND_NS
 _RENAME_PATIENCE_NS = seconds_ns(60)
 _RENAME_ATTEMPTS = 3
 
-_UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
-_PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 
 _Verdict = tuple["ServiceProgress.Verdict.ValueType", str]
 
@@ -118,7 +117,7 @@ def _judge_rename(view: View, service: Service, found: ServiceProgress, now_ns: 
     if sum(is_failure(task.status) for task in tasks) < _RENAME_ATTEMPTS:
         return
     holds_up_rename = services_awaiting_image(view, service.id) and retiring_after(view, service.id)
-    if holds_up_rename or forerunner_of(view, service):
+    if holds_up_rename or renamed_from(view, service):
         found.verdict = found.VERDICT_FAILED
 
 
@@ -165,7 +164,7 @@ def _of_job(view: View, service: Service, wanted: list[Task], now_ns: int) -> Se
 
 def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, stable_ns: int) -> ServiceProgress:
     is_outdated = outdated_test(view, service)
-    current = wanted if is_held_back(service) else [task for task in wanted if not is_outdated(task)]
+    current = wanted if has_unpromoted_canary(service) else [task for task in wanted if not is_outdated(task)]
     idle = [task for task in wanted if not _runs(view, task)]  # usually few, and most questions are about them
     idle_ids = {task.id for task in idle}
     running = [task for task in current if task.id not in idle_ids]
@@ -199,13 +198,13 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
             found.waiting_for = found.waiting_for or why
     found.verdict, found.reason = _verdict(service, found, len(wanted))
     spares_old_tasks = found.up_to_date < found.running < found.wanted and any(map(waits_for_node, current_idle))
-    if service.update_status.state in _UNDER_WAY and spares_old_tasks and len(current) < found.wanted:
+    if service.update_status.state in UNDER_WAY and spares_old_tasks and len(current) < found.wanted:
         kind = "update" if service.update_status.state == UpdateStatus.STATE_UPDATING else "rollback"
         found.reason = f"{found.reason.rstrip('.')}. The {kind} waits for it, unless you raise --{kind}-parallelism."
-    if service.update_status.state in _UNDER_WAY and service.update_status.blocked_by:
+    if service.update_status.state in UNDER_WAY and service.update_status.blocked_by:
         held_up = f"{service.update_status.blocked_by}; {way_past(service).cli}"
         found.reason = found.waiting_for = ". ".join(filter(None, (found.waiting_for.rstrip("."), held_up)))
-    if service.update_status.state in _UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
+    if service.update_status.state in UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason
     _note_lost_data(view, current_idle, found, now_ns)
@@ -249,9 +248,9 @@ def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:
     """Judge a service that is neither a job nor ending, of which `tasks` tasks should run now."""
     update = service.update_status
     is_failed_restart = service.HasField("restart_asked_at") and _has_failed(found)  # there is nothing to roll back
-    if update.state in _PAUSED and not is_failed_restart:
+    if update.state in PAUSED and not is_failed_restart:
         return found.VERDICT_UPDATE_PAUSED, update.message
-    if update.state in _UNDER_WAY:  # the update decides what follows from a failure
+    if update.state in UNDER_WAY:  # the update decides what follows from a failure
         return found.VERDICT_WAITING, found.waiting_for or update.message
     if _has_failed(found):
         return found.VERDICT_FAILED, found.waiting_for
@@ -310,7 +309,7 @@ def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
 
 def _before_update(view: View, service: Service) -> str:
     """What an update in progress waits for before it replaces tasks."""
-    return update_waits_for(view, service) if service.update_status.state in _UNDER_WAY else ""
+    return update_waits_for(view, service) if service.update_status.state in UNDER_WAY else ""
 
 
 def _paused(view: View, wanted: list[Task]) -> str:

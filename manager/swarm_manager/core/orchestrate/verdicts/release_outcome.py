@@ -1,7 +1,7 @@
 """Whether a service's present release has worked. Its tasks tell that, so it is recorded before they are gone."""
 
 from swarm_api.defaults import LISTEN_TIMEOUT_S
-from swarm_api.objects_pb2 import Service, SpecOutcome, Task, UpdateStatus
+from swarm_api.objects_pb2 import Service, SpecOutcome, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, PortConfig
@@ -18,8 +18,8 @@ from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import awaits_proof, is_live, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.update_states import COMPLETED
 
-_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 #: A release whose kept tasks all came later than this may have worked before them.
 _YOUNG_NS = seconds_ns(3600)
 _MAX_REASON_LENGTH = 300
@@ -30,7 +30,7 @@ def outcome_of(view: View, service: Service, now_ns: int) -> SpecOutcome:
     outcome = SpecOutcome(version=service.spec_version.index, never_worked=_never_worked(view, service, now_ns))
     found = progress(view, service.id, now_ns)
     is_done = found.verdict in (found.VERDICT_CONVERGED, found.VERDICT_STOPPED, found.VERDICT_PAUSED)
-    outcome.converged = (is_done or service.update_status.state in _COMPLETED) and not outcome.never_worked
+    outcome.converged = (is_done or service.update_status.state in COMPLETED) and not outcome.never_worked
     if not outcome.converged:
         outcome.reason = found.reason[:_MAX_REASON_LENGTH]
     return outcome

@@ -16,7 +16,7 @@ from swarm_api.states import is_failure
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.updates.update import was_rolled_back
 from swarm_manager.core.orchestrate.verdicts.progress import progress
@@ -148,7 +148,7 @@ def _outcome(
         return SUCCEEDED if was_stopped_before else UNFINISHED
     verdict = progress(view, service.id, now_ns).verdict
     if verdict in _CONVERGED:
-        return UNFINISHED if is_held_back(service) else SUCCEEDED
+        return UNFINISHED if has_unpromoted_canary(service) else SUCCEEDED
     of_update = (
         task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
     )

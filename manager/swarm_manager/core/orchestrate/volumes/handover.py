@@ -20,7 +20,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.data.template_values import values_on
-from swarm_manager.core.orchestrate.specs.canary import is_held_back
+from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.releases import held_revisions, release_of_task, specs_until
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -94,7 +94,11 @@ def _shared_with(view: View, old: Task, other: Task) -> bool:
 def _given_up(view: View, task: Task) -> set[str]:
     """Return the data that the task writes, and that the next one in its slot would not."""
     service = view.services.get(task.service_id)
-    if service is None or is_held_back(service) or task.spec.container.mounts == service.spec.task.container.mounts:
+    if (
+        service is None
+        or has_unpromoted_canary(service)
+        or task.spec.container.mounts == service.spec.task.container.mounts
+    ):
         return set()
     kept = _written(view, task, service.spec.task)
     kept |= {mount.source for mount in task.spec.container.mounts if mount.inherited}

@@ -10,12 +10,12 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
 from swarm_manager.core.data.homes import homes
-from swarm_manager.core.data.keeping import keepings, writes_of
+from swarm_manager.core.data.keeping import pin_policies, writes_of
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
 
 
-def unkept_folders(view: View, tasks: Iterable[Task]) -> Iterator[str]:
+def unpinned_folders(view: View, tasks: Iterable[Task]) -> Iterator[str]:
     """Yield a sentence for each folder that one of these tasks could leave behind."""
     writers: dict[str, list[Task]] = {}
     for task in tasks:
@@ -33,7 +33,7 @@ def _warnings(view: View, service: Service, writers: list[Task]) -> Iterator[str
 
 def warnings_about(view: View, service: Service, sources: set[str]) -> Iterator[str]:
     """Yield a sentence for each of these written folders that would never hold the service."""
-    terms = keepings(view, service)
+    terms = pin_policies(view, service)
     unkept = {source for source, keeping in terms.items() if not any(keeping)}
     for source in sorted(unkept & sources):
         yield (

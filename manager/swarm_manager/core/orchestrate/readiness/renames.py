@@ -24,7 +24,7 @@ def _stack_that_it_leaves(service: Service) -> list[str]:
 _removed = Lookup(SERVICE, _stack_that_it_leaves)
 
 
-def forerunner_of(view: View, service: Service) -> Service | None:
+def renamed_from(view: View, service: Service) -> Service | None:
     """Return a removed service of the stack whose routes, ports or dependents have passed to this one."""
     removed = _removed.find(view, stack_of(service))
     for old in sorted(removed, key=lambda old: (old.pending_delete, name_of(old), old.id)):
@@ -61,9 +61,9 @@ def _has_dependent_of(view: View, service: Service, old: Service) -> bool:
 
 def _earlier_spec(view: View, service: Service) -> ServiceSpec:
     """Return the service's previous spec. A new service may be a renamed one, too."""
-    if service.HasField("previous_spec") or (forerunner := forerunner_of(view, service)) is None:
+    if service.HasField("previous_spec") or (old_service := renamed_from(view, service)) is None:
         return service.previous_spec
-    return forerunner.spec
+    return old_service.spec
 
 
 def _conditions(spec: ServiceSpec) -> dict[str, int]:
