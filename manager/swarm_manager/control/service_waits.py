@@ -11,7 +11,7 @@ from swarm_api.states import is_wanted
 
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.removals.retiring import has_removals_due
 from swarm_manager.core.orchestrate.verdicts.dead_ends import is_at_dead_end, latest_failure
 from swarm_manager.core.orchestrate.verdicts.failure_notes import (

@@ -14,11 +14,11 @@ from swarm_api.states import is_wanted
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.update import restarted_with
 from swarm_manager.core.planner import plan
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import is_live

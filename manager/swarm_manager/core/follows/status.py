@@ -7,7 +7,7 @@ from swarm_api.stack_follows_pb2 import FollowStatus
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
-from swarm_manager.core.orchestrate.dependencies.failed_dependencies import has_fallen_back
+from swarm_manager.core.orchestrate.dependencies.conditions import has_fallen_back
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import SUCCEEDED, request_of
 from swarm_manager.core.state.snapshot import View
 

@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.overview_pb2 import Problem
 
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
-from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import blame

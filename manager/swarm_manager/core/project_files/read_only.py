@@ -18,7 +18,7 @@ from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
 
-from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files

@@ -19,6 +19,8 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
+from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
+from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import has_started
@@ -53,17 +55,11 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
         _pause(updated[name], service.spec.task.container.image, now)
 
 
-def awaited_image(view: View, service: Service) -> str:
-    """Say whose image the service's update waits for, as a sentence; empty if for none."""
-    other = service_without_image(view, service)
-    if other is None:
-        return ""
-    return f"Waits for the image {other.spec.task.container.image} of service {name_of(other)}."
-
-
-def service_without_image(view: View, service: Service) -> Service | None:
-    """Return the service for whose image this one's update waits."""
-    return next((other for other in _awaited_services(view, service) if _is_still_stuck(view, other)), None)
+def awaited_images(view: View, service: Service) -> Iterator[Blocker]:
+    """Yield the services of the same deploy for whose images this one's update waits."""
+    for other in _awaited_services(view, service):
+        if _is_still_stuck(view, other):
+            yield Blocker(BlockerKind.IMAGE_MISSING, name_of(other), other)
 
 
 def rolled_back_without_image(view: View, service: Service) -> str:
@@ -97,7 +93,10 @@ def _hold(service: Service, stuck: Service, now: Timestamp) -> None:
 
 def _updates_to_pause(view: View, stuck: Service, staying: _ByName, updated: _ByName) -> set[str]:
     """Name the service itself if it has an update, and else the updated services that it needs."""
-    return {name_of(stuck)} if name_of(stuck) in updated else _all_needs(view, staying, stuck) & updated.keys()
+    if name_of(stuck) in updated:
+        return {name_of(stuck)}
+    needed = all_dependencies(stuck, lambda name: staying.get(name) or view.named(SERVICE, name))
+    return set(map(name_of, needed)) & updated.keys()
 
 
 def _pause(service: Service, image: str, now: Timestamp) -> None:
@@ -156,13 +155,3 @@ def _working_tasks(view: View, service: Service) -> list[Task]:
 
 def _needs(service: Service) -> set[str]:
     return {need.service for need in service.spec.depends_on}
-
-
-def _all_needs(view: View, written: _ByName, service: Service) -> set[str]:
-    """Name the services that this one depends on, also through others."""
-    found: set[str] = set()
-    unvisited = _needs(service)
-    while unvisited:
-        found.add(name := unvisited.pop())
-        unvisited |= _needs(written.get(name) or view.named(SERVICE, name) or Service()) - found
-    return found

@@ -10,7 +10,7 @@ Theory of operation
     A deploy of both services clears it, because a file says which versions belong together.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE, name_of
@@ -18,6 +18,7 @@ from swarm_api.objects_pb2 import Rollout, Service
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import ConfigReference
 
+from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.releases import (
     digest_of,
@@ -63,29 +64,20 @@ def with_new_releases(view: View, service: Service) -> Service:
     return noted
 
 
-def taken_back(view: View, service: Service) -> str:
-    """Name a dependency that was taken back before the service's release was admitted, as a sentence; empty if none."""
+def taken_back(view: View, service: Service) -> Iterator[Blocker]:
+    """Yield the dependencies that were stopped or went back before the service's release was admitted."""
     entry = waiting_entry(service, release_of(service.spec)) if service.rollout.waiting else None
     if entry is None:
-        return ""
+        return
     for needed in _required(view, service.spec):
         name = name_of(needed)
+        has_old_trait = not set(_traits(needed.spec)).isdisjoint(entry.superseded)
         if is_switched_off(needed.spec) and _switched_off(name) in entry.superseded:
-            return f"Waits for service {name}, which was stopped before it succeeded: start it, or deploy again."
-        if set(_traits(needed.spec)).isdisjoint(entry.superseded):
-            continue
-        if needed.spec_changed_by != AUTOMATIC_ROLLBACK:
-            return (
-                f"Waits for service {name}, which went back to an earlier version: "
-                "deploy a new version of it, or roll this service back too."
-            )
-        if not _was_restarted_alone(needed, service):
-            return (
-                f"Waits for service {name}, which failed and was rolled back: "
-                "deploy a new version of it, roll this service back, or go on with its old version: "
-                f"'swarm-cli service restart {name}'."
-            )
-    return ""
+            yield Blocker(BlockerKind.STOPPED, name, needed)
+        elif has_old_trait and needed.spec_changed_by != AUTOMATIC_ROLLBACK:
+            yield Blocker(BlockerKind.TAKEN_BACK, name, needed)
+        elif has_old_trait and not _was_restarted_alone(needed, service):
+            yield Blocker(BlockerKind.ROLLED_BACK, name, needed)
 
 
 def rollout_after_deploy(

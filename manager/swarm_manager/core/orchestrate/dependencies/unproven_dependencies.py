@@ -13,6 +13,7 @@ from swarm_api.spec.networks import shared_service
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 
+from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.readiness.proofs import lacks_required_port
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
@@ -20,16 +21,15 @@ from swarm_manager.core.state.objects import is_live, mentions_routes, stack_of,
 from swarm_manager.core.state.snapshot import View
 
 
-def unproven_dependency(view: View, service: Service, old: Task | None = None) -> str:
-    """Say for which dependency's proof the service waits before it replaces a task, as a sentence; empty if for none.
+def unproven_dependencies(view: View, service: Service, old: Task | None = None) -> Iterator[Blocker]:
+    """Yield the dependencies that have to listen before the service gives up a task.
 
     `old` is the task of a renamed service's earlier name. By default it is one of the service's own.
     """
     for needed in dependencies_yet_to_listen(view, service):
         old = old or _task_at_stake(view, service)
         if old is not None and not _may_need_update_of(view, needed, service, old):
-            return f"Waits for service {name_of(needed)} to listen."
-    return ""
+            yield Blocker(BlockerKind.NOT_LISTENING, name_of(needed), needed)
 
 
 def dependencies_yet_to_listen(view: View, service: Service) -> Iterator[Service]:

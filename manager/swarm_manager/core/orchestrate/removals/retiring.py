@@ -14,11 +14,11 @@ from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY
 
-from swarm_manager.core.orchestrate.dependencies.start_order import update_waits_for
 from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import (
     dependencies_yet_to_listen,
-    unproven_dependency,
+    unproven_dependencies,
 )
+from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.removals.stale_clients import restart_stale_clients
 from swarm_manager.core.orchestrate.slots.probation import probation_ns
@@ -133,7 +133,7 @@ def _has_converged(txn: PlanningTransaction, heirs: set[str], service_id: str) -
 
 
 def _can_serve(view: View, heir: Service) -> bool:
-    if update_waits_for(view, heir) or any(dependencies_yet_to_listen(view, heir)):
+    if update_blocker(view, heir) or any(dependencies_yet_to_listen(view, heir)):
         return False
     is_outdated = outdated_test(view, heir)
     return any(is_serving(task) and is_proven(task) and not is_outdated(task) for task in _placed_tasks(view, heir.id))
@@ -174,7 +174,9 @@ def _must_hand_over_data(view: View, pruned: Service) -> bool:
     if old is None:
         return bool(pruned.retiring.data_heirs)
     heirs = filter(None, map(view.services.get, pruned.retiring.data_heirs))
-    unhindered = (heir for heir in heirs if not (update_waits_for(view, heir) or unproven_dependency(view, heir, old)))
+    unhindered = (
+        heir for heir in heirs if not (update_blocker(view, heir) or any(unproven_dependencies(view, heir, old)))
+    )
     tasks = (task for heir in unhindered for task in _placed_tasks(view, heir.id) if is_wanted(task))
     return any(task.status.state >= TASK_STATE_READY and not lacks_data(task) for task in tasks)
 

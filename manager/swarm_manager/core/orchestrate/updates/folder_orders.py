@@ -17,7 +17,8 @@ from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
-from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service, runs_once
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.releases import release_of, release_of_task, revisions_of, specs_in_use
 from swarm_manager.core.state.derived import Lookup

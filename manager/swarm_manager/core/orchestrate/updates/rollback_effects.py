@@ -7,8 +7,8 @@ from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import Mount
 
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
-from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.state.snapshot import View
 
@@ -36,5 +36,5 @@ def released_dependents(before: View, after: View, service: Service) -> Iterator
         return
     for dependent_id in before.dependents.get(name_of(service), ()):
         dependent = after.services[dependent_id]
-        if taken_back(before, before.services[dependent_id]) and not taken_back(after, dependent):
+        if any(taken_back(before, before.services[dependent_id])) and not any(taken_back(after, dependent)):
             yield dependent

@@ -4,14 +4,17 @@ This pass comes before all that create tasks, and a plan commits a service befor
 the history and the tasks, so it also takes over an update that began without one.
 """
 
+from functools import partial
+
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Rollout, Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import with_new_releases
-from swarm_manager.core.orchestrate.dependencies.start_order import update_waits_for
+from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns, slot_key
 from swarm_manager.core.orchestrate.slots.slot_release import has_fallback
@@ -63,7 +66,7 @@ def _admit(txn: PlanningTransaction, service: Service) -> None:
     if (
         entry.has_worked
         or entry.id in releases_of_tasks(filter(is_assigned, wanted))
-        or not update_waits_for(txn, service)
+        or not update_blocker(txn, service)
     ):
         service.rollout.waiting.remove(entry)
 
@@ -91,7 +94,7 @@ def _is_stalled(txn: PlanningTransaction, service: Service) -> bool:
     state = service.update_status.state
     if is_job(service.spec) or state in ROLLING_BACK or state in COMPLETED:
         return False
-    return state == UpdateStatus.STATE_PAUSED or bool(update_waits_for(txn, service))
+    return state == UpdateStatus.STATE_PAUSED or bool(update_blocker(txn, service))
 
 
 def _blocks_dependency(txn: PlanningTransaction, service: Service) -> bool:
@@ -103,23 +106,11 @@ def _blocks_dependency(txn: PlanningTransaction, service: Service) -> bool:
     to_leave = [node for node in nodes if node is not None and not rules.keep(node)]
     if not to_leave:
         return False
-    for needed in _all_dependencies(txn, service):
+    for needed in all_dependencies(service, partial(txn.referred_to, SERVICE)):
         has_no_node = any(map(waits_for_node, txn.tasks_of_service(needed.id).values()))
         if has_no_node and any(map(NodeRules(needed).admit, to_leave)):
             return True
     return False
-
-
-def _all_dependencies(txn: PlanningTransaction, service: Service) -> list[Service]:
-    found: dict[str, Service] = {}
-    unvisited = [service]
-    while unvisited:
-        for dependency in unvisited.pop().spec.depends_on:
-            needed = txn.referred_to(SERVICE, dependency.service)
-            if needed is not None and needed.id not in found:
-                found[needed.id] = needed
-                unvisited.append(needed)
-    return list(found.values())
 
 
 def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:

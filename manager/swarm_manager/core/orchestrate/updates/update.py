@@ -38,8 +38,9 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
+from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
 from swarm_manager.core.orchestrate.dependencies.missing_images import rolled_back_without_image
-from swarm_manager.core.orchestrate.dependencies.start_order import update_waits_for
+from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
@@ -69,7 +70,6 @@ from swarm_manager.core.orchestrate.updates.update_slots import FAILURES, Side, 
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, outgoing_task, waits_for_node
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, is_live, is_proven, was_proven
-from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 from swarm_manager.core.state.update_states import IN_PROGRESS, PAUSED, ROLLING_BACK, UNDER_WAY
 
@@ -104,7 +104,7 @@ class Update:
         busy = self._slots.busy()
         self._take_turns(busy)
         due = list(self._slots.due())
-        if due and update_waits_for(self._reconciler.txn, self._reconciler.service):
+        if due and update_blocker(self._reconciler.txn, self._reconciler.service):
             return
         self._replace_next(due, busy)
         if due and self._status.state == UpdateStatus.STATE_CANARY:  # the canary grew, or the service did
@@ -435,10 +435,3 @@ def _continues_on_data(old: Task, successor: Task) -> bool:
 def was_rolled_back(service: Service, since_version: int) -> bool:
     """Whether a rollback has changed the service's spec after this version of the state."""
     return service.update_status.state in ROLLING_BACK and service.spec_version.index > since_version
-
-
-def restarted_with(view: View, service: Service) -> list[Service]:
-    """The services that depend on this one with `restart`."""
-    names = {service.id, service.spec.annotations.name}
-    dependents = (view.services[one] for one in sorted(set().union(*(view.dependents.get(name, ()) for name in names))))
-    return [one for one in dependents if any(need.restart and need.service in names for need in one.spec.depends_on)]

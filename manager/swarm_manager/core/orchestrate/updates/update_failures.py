@@ -24,7 +24,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_S
 
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
 from swarm_manager.core.data.template_values import values_on
-from swarm_manager.core.orchestrate.dependencies.failed_dependencies import accepts_old_dependency, has_fallen_back
+from swarm_manager.core.orchestrate.dependencies.conditions import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, has_fallback, new_fallback

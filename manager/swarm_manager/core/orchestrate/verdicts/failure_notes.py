@@ -8,7 +8,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
-from swarm_manager.core.orchestrate.dependencies.start_order import runs_once
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test

@@ -25,9 +25,10 @@ from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.data.inherited_mounts import anonymous_targets
 from swarm_manager.core.data.project_folders import folder_warnings
 from swarm_manager.core.data.unapplied_files import files_not_applied, not_applied
+from swarm_manager.core.orchestrate.dependencies.blocker import sentence_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
-from swarm_manager.core.orchestrate.dependencies.start_order import blocking_service, update_waits_for
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service, update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
@@ -204,7 +205,7 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
     if service.update_status.state in UNDER_WAY and service.update_status.blocked_by:
         held_up = f"{service.update_status.blocked_by}; {way_past(service).cli}"
         found.reason = found.waiting_for = ". ".join(filter(None, (found.waiting_for.rstrip("."), held_up)))
-    if service.update_status.state in UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
+    if service.update_status.state in UNDER_WAY and (reason := sentence_of(next(taken_back(view, service), None))):
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason
     _note_lost_data(view, current_idle, found, now_ns)
@@ -309,7 +310,7 @@ def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
 
 def _before_update(view: View, service: Service) -> str:
     """What an update in progress waits for before it replaces tasks."""
-    return update_waits_for(view, service) if service.update_status.state in UNDER_WAY else ""
+    return sentence_of(update_blocker(view, service)) if service.update_status.state in UNDER_WAY else ""
 
 
 def _paused(view: View, wanted: list[Task]) -> str:

@@ -7,7 +7,7 @@ from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, PortConfig
 
 from swarm_manager.core.data.first_starts import has_long_first_start
-from swarm_manager.core.orchestrate.dependencies.start_order import update_waits_for
+from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS, probation_ns
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, monitor_ns
@@ -42,7 +42,7 @@ def is_crashing(view: View, service: Service, now_ns: int) -> bool:
         return False
     tasks = _own_tasks(view, service)
     crashes = _are_looping(view, service, tasks, now_ns) or _crashed_before_listening(view, service, tasks, now_ns)
-    return crashes and not update_waits_for(view, service)
+    return crashes and not update_blocker(view, service)
 
 
 def _never_worked(view: View, service: Service, now_ns: int) -> bool:

@@ -1,0 +1,108 @@
+"""What holds up the update of a service: one ordered table of rules.
+
+A rule looks at the state, and yields a `Blocker` for each other service that the update has to wait for. While there is
+one, the update begins no further slot. The user reads of the first one, so what only a user can end comes first.
+
+To add a rule, write such a function, give it a `BlockerKind` with a sentence in `blocker.py`, and list it below. A
+service is planned again when one of its dependencies changes. A rule that looks at anything else also needs a line in
+`_scope_of` in `core/planner.py`.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.specs_pb2 import ServiceDependency
+
+from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
+from swarm_manager.core.orchestrate.dependencies.conditions import (
+    UNMET_KINDS,
+    accepts_old_dependency,
+    has_failed_task,
+    is_failing,
+    unmet_conditions,
+)
+from swarm_manager.core.orchestrate.dependencies.missing_images import awaited_images
+from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
+from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import unproven_dependencies
+from swarm_manager.core.releases import is_admitted
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+_Rule = Callable[[View, Service], Iterable[Blocker]]
+
+
+def update_blocker(view: View, service: Service) -> Blocker | None:
+    """Return what the service's update or rollback waits for; None if it may go on."""
+    return next(_blockers(view, service), None)
+
+
+def _blockers(view: View, service: Service) -> Iterator[Blocker]:
+    for rule in _rules_for(service):
+        yield from rule(view, service)
+
+
+def _rules_for(service: Service) -> tuple[_Rule, ...]:
+    if _is_rolling_back(service) and is_admitted(service, service.spec):  # a repair waits for as little as it can
+        return (_repeated_one_shots,)
+    return (
+        taken_back,  # the migration that came with this release was rolled back
+        awaited_images,  # another service of the deploy lacks its image
+        _unready_dependencies,  # a condition of `depends_on` is not met by the dependency's new version
+        unproven_dependencies,  # the dependency's new version runs, but does not listen yet
+    )
+
+
+def _unready_dependencies(view: View, service: Service) -> Iterator[Blocker]:
+    awaited = (need for need in service.spec.depends_on if not accepts_old_dependency(view, service, need))
+    return unmet_conditions(view, awaited)
+
+
+def _repeated_one_shots(view: View, service: Service) -> Iterator[Blocker]:
+    """Yield the one-shots that run again with a rollback.
+
+    They count only until they end, whatever their result: an old migration may refuse a newer schema.
+    """
+    return unmet_conditions(view, (need for need in service.spec.depends_on if _runs_again_for(view, need, service)))
+
+
+def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Service) -> bool:
+    needed = view.referred_to(SERVICE, dependency.service)
+    if needed is None or dependency.condition != dependency.CONDITION_COMPLETED or has_failed_task(view, needed):
+        return False
+    return _is_rolling_back(needed) or ns(needed.meta.updated_at) >= ns(rolled_back.update_status.started_at)
+
+
+def blocking_service(view: View, service: Service) -> Service | None:
+    """Follow the blockers until one has failed, and return that service.
+
+    Example: `web` waits for `api`, which waits for `migrate`, which has failed. Both are blocked by `migrate`.
+    """
+    seen = {service.id}
+    unvisited = [service]
+    while unvisited:
+        for kind, _, other in _present_blockers(view, unvisited.pop()):
+            if other is None:
+                continue
+            if kind is BlockerKind.IMAGE_MISSING or other.update_status.failed or is_failing(view, other):
+                return other
+            if other.id not in seen:
+                seen.add(other.id)
+                unvisited.append(other)
+    return None
+
+
+def _present_blockers(view: View, service: Service) -> Iterator[Blocker]:
+    """Yield the blockers that hold something up now, and behind which there may be a failure."""
+    kinds: set[BlockerKind] = set()
+    if service.update_status.state == UpdateStatus.STATE_UPDATING:
+        kinds.add(BlockerKind.IMAGE_MISSING)
+    has_waiting_release = service.rollout.stalled or not is_admitted(service, service.spec)
+    if has_waiting_release and not _is_rolling_back(service):
+        kinds |= UNMET_KINDS
+    if kinds:
+        yield from (blocker for blocker in _blockers(view, service) if blocker.kind in kinds)
+
+
+def _is_rolling_back(service: Service) -> bool:
+    return service.update_status.state == UpdateStatus.STATE_ROLLBACK_STARTED
