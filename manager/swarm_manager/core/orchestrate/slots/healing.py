@@ -154,7 +154,8 @@ def _has_taken_over(reconciler: ServiceReconciler, old: Task, new: Task) -> bool
         return False
     if not new.status.container.sockets.decide or reconciler.is_outdated(new) or not reconciler.is_outdated(old):
         return True
-    return reconciler.has_worked_for(min(MOMENT_NS, monitor_ns(reconciler.service)))
+    since_ns = reconciler.first_proof_ns
+    return since_ns is not None and not reconciler.must_wait(since_ns + min(MOMENT_NS, monitor_ns(reconciler.service)))
 
 
 def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:

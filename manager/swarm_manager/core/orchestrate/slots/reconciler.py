@@ -120,14 +120,11 @@ class ServiceReconciler:
         return cluster_version(self.txn.cluster) >= Release(0, 5)
 
     @cached_property
-    def _first_proof_ns(self) -> int | None:
+    def first_proof_ns(self) -> int | None:
+        """Since when a running task of the present spec has been proven; None if there is none."""
         tasks = (task for slot in self.slots.values() for task in slot.wanted())
         working = (task for task in tasks if self.is_running(task) and not self.is_outdated(task))
         return min(map(proven_since_ns, working), default=None)
-
-    def has_worked_for(self, duration_ns: int) -> bool:
-        """Say whether a task of the present spec has been proven for so long."""
-        return self._first_proof_ns is not None and not self.must_wait(self._first_proof_ns + duration_ns)
 
     @cached_property
     def anonymous_volumes(self) -> dict[SlotKey, dict[str, Volume]]:

@@ -114,3 +114,8 @@ def _is_usable(service: Service, revision: SpecRevision) -> bool:
     if never_worked(service, revision.version.index):
         return False
     return is_admitted(service, revision.spec) or not is_replacing(revision.spec, service.spec)
+
+
+def was_rolled_back(service: Service, since_version: int) -> bool:
+    """Whether a rollback has changed the service's spec after this version of the state."""
+    return service.update_status.state in ROLLING_BACK and service.spec_version.index > since_version

@@ -17,8 +17,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
-from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
-from swarm_manager.core.orchestrate.updates.update import was_rolled_back
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.verdicts.release_outcome import is_crashing
 from swarm_manager.core.state.objects import copy_of

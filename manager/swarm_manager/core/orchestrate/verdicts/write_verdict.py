@@ -10,9 +10,9 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_failure, is_wanted, problem_of
 
+from swarm_manager.core.orchestrate.specs.spec_changes import was_rolled_back
 from swarm_manager.core.orchestrate.specs.spec_fates import fate_of
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.update import was_rolled_back
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
