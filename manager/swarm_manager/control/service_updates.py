@@ -21,8 +21,8 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
     spec_before_update,
     start_over,
 )
+from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.orchestrate.verdicts.write_verdict import is_undone
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns

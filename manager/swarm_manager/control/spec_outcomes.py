@@ -6,7 +6,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_standalone
 
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
-from swarm_manager.core.orchestrate.verdicts.release_outcome import outcome_of
+from swarm_manager.core.orchestrate.verdicts.progress import outcome_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.store.change_sets import ChangeSetBuilder

@@ -10,7 +10,7 @@ Theory of operation
     that node stays apart, and its user is warned.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
@@ -162,7 +162,7 @@ def _may_write(task: Task) -> bool:
     return any(not mount.read_only for mount in folders) or bool(written_data(task.spec))
 
 
-def folder_warnings(view: View, tasks: list[Task]) -> Iterator[str]:
+def folder_warnings(view: View, tasks: Iterable[Task]) -> Iterator[str]:
     """Yield a sentence for each folder in which these tasks of a service do not see all that was written."""
     said = set()
     for task in (task for task in tasks if task.slot and is_live(task) and is_assigned(task)):

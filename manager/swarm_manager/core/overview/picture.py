@@ -20,7 +20,8 @@ from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
 from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.data.shown_names import has_shown_names, spell_out
-from swarm_manager.core.orchestrate.verdicts.progress import STABLE_NS, progress
+from swarm_manager.core.orchestrate.verdicts.judge import STABLE_NS
+from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.autoscaling import next_look_ns
 from swarm_manager.core.overview.managers import Managers, cluster_row
 from swarm_manager.core.overview.nodes import node_problems, node_row

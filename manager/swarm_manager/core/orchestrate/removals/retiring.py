@@ -7,7 +7,6 @@ pruned service goes sooner if a new task needs its room, its addresses or its na
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
-from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.kinds import SERVICE, TASK, name_of
 from swarm_api.naming import name_in_file
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
@@ -21,11 +20,10 @@ from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import (
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.removals.stale_clients import restart_stale_clients
-from swarm_manager.core.orchestrate.slots.probation import probation_ns
-from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
-from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.verdicts.progress import STABLE_NS, progress
+from swarm_manager.core.orchestrate.verdicts.census import settled_at_ns
+from swarm_manager.core.orchestrate.verdicts.due_removals import has_deploy_succeeded
+from swarm_manager.core.orchestrate.verdicts.judge import STABLE_NS, judge
 from swarm_manager.core.orchestrate.volumes.found_data import lacks_data
 from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.routes.table import route_table
@@ -37,17 +35,12 @@ from swarm_manager.core.state.objects import (
     is_proven,
     is_serving,
     port_key,
-    proven_since_ns,
     stack_of,
 )
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.retiring import retiring_after, retiring_services
+from swarm_manager.core.state.retiring import retiring_services
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.transaction import Transaction
-from swarm_manager.core.state.update_states import ROLLING_BACK
-
-_CONVERGED = (ServiceProgress.VERDICT_CONVERGED, ServiceProgress.VERDICT_PAUSED)
 
 
 def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
@@ -60,7 +53,7 @@ def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
     changes = []
     for service in services:
         changed = copy_of(service)
-        if service.id in in_the_way or _has_succeeded(txn, service, has_converged):
+        if service.id in in_the_way or has_deploy_succeeded(txn, service, has_converged):
             changed.pending_delete |= service.retiring.pruned
             changed.ClearField("retiring")
         else:
@@ -70,17 +63,6 @@ def retire(txn: PlanningTransaction, covers: Callable[[str], bool]) -> None:
             changes.append((service, changed))
     for service, changed in changes:
         restart_stale_clients(txn, service, changed)
-
-
-def has_removals_due(view: View, service_id: str, now_ns: int, stable_ns: int) -> bool:
-    """Say whether the service's deploy has converged, but the leader has yet to take away what it removed."""
-
-    @cache
-    def has_converged(awaited_id: str) -> bool:
-        return progress(view, awaited_id, now_ns, stable_ns).verdict in _CONVERGED
-
-    planned = (service for service in retiring_after(view, service_id) if not service.planning_error)
-    return any(_has_succeeded(view, service, has_converged) for service in planned)
 
 
 def give_way(view: View, service: Service) -> None:
@@ -101,17 +83,6 @@ def give_way(view: View, service: Service) -> None:
             attachment.aliases[:] = [alias for alias in attachment.aliases if alias not in taken]
 
 
-def _has_succeeded(view: View, service: Service, has_converged: Callable[[str], bool]) -> bool:
-    for awaited in map(view.services.get, service.retiring.awaited):
-        if awaited is None or is_switched_off(awaited.spec) or has_unpromoted_canary(awaited):
-            return False
-        update = awaited.update_status
-        was_undone = update.state in ROLLING_BACK and ns(update.started_at) > ns(service.retiring.asked_at)
-        if was_undone and awaited.id != service.id:  # its own rollback brings back what it had
-            return False
-    return all(map(has_converged, service.retiring.awaited))
-
-
 def _has_failed_update(view: View, pruned: Service) -> bool:
     """Say whether an update of the deploy has failed. Its old release may need the pruned service."""
     awaited = filter(None, map(view.services.get, pruned.retiring.awaited))
@@ -122,14 +93,14 @@ def _has_converged(txn: PlanningTransaction, heirs: set[str], service_id: str) -
     """Judge the service, and plan again when time alone may change that. No update monitors the tasks of a new heir."""
     service = txn.services[service_id]
     stable_ns = MOMENT_NS if service_id in heirs and not service.HasField("update_status") else STABLE_NS
-    found = progress(txn, service_id, txn.now_ns, stable_ns)
-    if found.settling:
+    verdict = judge(txn, service, txn.now_ns, stable_ns=stable_ns)
+    if verdict.census.settling:
         is_outdated = outdated_test(txn, service)
         for task in _placed_tasks(txn, service_id):
-            settled_ns = proven_since_ns(task) + max(stable_ns, probation_ns(txn, task, is_outdated))
+            settled_ns = settled_at_ns(txn, task, is_outdated, stable_ns)
             if settled_ns > txn.now_ns:
                 txn.wake(service_id, settled_ns)
-    return found.verdict in _CONVERGED
+    return verdict.has_converged
 
 
 def _can_serve(view: View, heir: Service) -> bool:

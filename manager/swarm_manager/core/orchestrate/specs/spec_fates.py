@@ -1,7 +1,7 @@
 """What became of the spec that a service had at some version of the state.
 
 A spec lives on through changes that replace no task.  It ends with an automatic rollback, which the history shows, or
-with a user's write, which records how far it had come (`release_outcome`).
+with a user's write, which records how far it had come (`control/spec_outcomes.py`).
 """
 
 from collections.abc import Iterator

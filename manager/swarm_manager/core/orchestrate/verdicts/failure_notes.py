@@ -9,12 +9,11 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
-from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import ROLLING_BACK
 
 
@@ -31,18 +30,13 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
             "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
             "one can still read them, or else after restoring a backup."
         )
-    yield from overdue_notes(_tried(view, service))
+    yield from overdue_notes(tasks_since_update(view, service))
 
 
 def has_failed_on_data(view: View, service: Service) -> bool:
     """Say whether a task of the failed update has run on local data, which it may have converted."""
-    on_data = filter(has_run_on_data, _tried(view, service))
+    on_data = filter(has_run_on_data, tasks_since_update(view, service))
     return bool(service.update_status.failed) and not all(map(view.is_ready, on_data))
-
-
-def _tried(view: View, service: Service) -> list[Task]:
-    began_ns = ns(service.update_status.started_at)
-    return [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
 
 
 def overdue_notes(tasks: Iterable[Task]) -> Iterator[str]:

@@ -7,28 +7,23 @@ a node, is not its fault.  A failed one can still succeed while it is the latest
 import zlib
 from collections.abc import Iterator, Sequence
 
-from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
+from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Stack, StackRevision
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_failure
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
-from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.orchestrate.verdicts.release_outcome import is_crashing
+from swarm_manager.core.orchestrate.verdicts.judge import judge
+from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
 
 UNFINISHED = StackRevision.OUTCOME_UNFINISHED
 SUCCEEDED = StackRevision.OUTCOME_SUCCEEDED
 FAILED = StackRevision.OUTCOME_FAILED
-
-_CONVERGED = (ServiceProgress.VERDICT_CONVERGED, ServiceProgress.VERDICT_STOPPED, ServiceProgress.VERDICT_PAUSED)
 
 
 def request_of(revision: StackRevision) -> DeployStackRequest:
@@ -65,7 +60,7 @@ def _pass_a_wait(view: View, revision: StackRevision, now_ns: int) -> bool:
     return all(
         service is not None
         and _release_version(service) <= revision.version
-        and progress(view, service.id, now_ns).verdict == ServiceProgress.VERDICT_CONVERGED
+        and judge(view, service, now_ns).cause is Cause.CONVERGED
         for service in services
     )
 
@@ -129,32 +124,34 @@ def _outcomes(
         service = view.named(SERVICE, name)
         if service is None:
             yield name, SUCCEEDED if has_succeeded else UNFINISHED
-        elif worked_version < _release_version(service) <= revision.version and is_crashing(view, service, now_ns):
-            # Also after it ran for long enough to converge. While its latest try passes a wait, that is open.
-            yield name, UNFINISHED if progress(view, service.id, now_ns).verdict in _CONVERGED else FAILED
-        elif not has_succeeded and service.spec_version.index > worked_version:
-            yield name, _outcome(view, service, deployed, revision, now_ns)
+            continue
+        has_own_release = worked_version < _release_version(service) <= revision.version
+        is_awaited = not has_succeeded and service.spec_version.index > worked_version
+        if not (has_own_release or is_awaited):
+            continue
+        verdict = judge(view, service, now_ns)
+        if has_own_release and verdict.is_crashing:  # also after it ran for long enough to converge
+            yield name, UNFINISHED if verdict.is_done else FAILED
+        elif is_awaited:
+            yield name, _outcome_if_changed(service, deployed, revision) or _as_outcome(verdict)
 
 
-def _outcome(
-    view: View, service: Service, deployed: ServiceSpec, revision: StackRevision, now_ns: int
-) -> StackRevision.Outcome.ValueType:
-    update = service.update_status
+def _outcome_if_changed(
+    service: Service, deployed: ServiceSpec, revision: StackRevision
+) -> StackRevision.Outcome.ValueType | None:
+    """Return the outcome of a service that is not as the revision has it, so that its verdict is about another spec."""
     if was_rolled_back(service, revision.version) and _release_version(service) > revision.version:
         return FAILED
-    if _essentials(service.spec) != _essentials(deployed):
-        was_stopped_before = is_switched_off(service.spec) and service.spec_version.index < revision.version
-        return SUCCEEDED if was_stopped_before else UNFINISHED
-    verdict = progress(view, service.id, now_ns).verdict
-    if verdict in _CONVERGED:
-        return UNFINISHED if has_unpromoted_canary(service) else SUCCEEDED
-    of_update = (
-        task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
-    )
-    has_failures = any(is_failure(task.status) or task.status.unready for task in of_update)
-    if (verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and has_failures) or update.failed:
+    if _essentials(service.spec) == _essentials(deployed):
+        return None
+    was_stopped_before = is_switched_off(service.spec) and service.spec_version.index < revision.version
+    return SUCCEEDED if was_stopped_before else UNFINISHED
+
+
+def _as_outcome(verdict: Verdict) -> StackRevision.Outcome.ValueType:
+    if verdict.has_failed:
         return FAILED
-    return FAILED if verdict == ServiceProgress.VERDICT_FAILED else UNFINISHED
+    return SUCCEEDED if verdict.is_done and not has_unpromoted_canary(verdict.census.service) else UNFINISHED
 
 
 def _essentials(spec: ServiceSpec) -> tuple[object, ...]:

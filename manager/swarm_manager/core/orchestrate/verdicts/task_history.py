@@ -1,39 +1,32 @@
-"""Whether a service's present release has worked. Its tasks tell that, so it is recorded before they are gone."""
+"""What the history of its tasks says about a release. Ask a `Verdict`, which draws on these facts."""
 
 from swarm_api.defaults import LISTEN_TIMEOUT_S
-from swarm_api.objects_pb2 import Service, SpecOutcome, Task
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, PortConfig
 
 from swarm_manager.core.data.first_starts import has_long_first_start
+from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
+from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS, probation_ns
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.update_failures import monitored_since_ns
-from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import awaits_proof, is_live, proven_since_ns, was_proven
+from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
-from swarm_manager.core.state.update_states import COMPLETED
 
-#: A release whose kept tasks all came later than this may have worked before them.
+#: Task history is pruned. If the oldest task is this much newer than its release, earlier tasks may have succeeded.
 _YOUNG_NS = seconds_ns(3600)
-_MAX_REASON_LENGTH = 300
-
-
-def outcome_of(view: View, service: Service, now_ns: int) -> SpecOutcome:
-    """Return how far the service's present spec has come."""
-    outcome = SpecOutcome(version=service.spec_version.index, never_worked=_never_worked(view, service, now_ns))
-    found = progress(view, service.id, now_ns)
-    is_done = found.verdict in (found.VERDICT_CONVERGED, found.VERDICT_STOPPED, found.VERDICT_PAUSED)
-    outcome.converged = (is_done or service.update_status.state in COMPLETED) and not outcome.never_worked
-    if not outcome.converged:
-        outcome.reason = found.reason[:_MAX_REASON_LENGTH]
-    return outcome
+#: A renamed service may crash for a while, until a database that came with it is ready.
+_RENAME_PATIENCE_NS = seconds_ns(60)
+_RENAME_ATTEMPTS = 3
 
 
 def is_crashing(view: View, service: Service, now_ns: int) -> bool:
@@ -45,7 +38,31 @@ def is_crashing(view: View, service: Service, now_ns: int) -> bool:
     return crashes and not update_blocker(view, service)
 
 
-def _never_worked(view: View, service: Service, now_ns: int) -> bool:
+def is_failed_rename(view: View, service: Service, now_ns: int) -> bool:
+    """Say whether a new service has failed several times, while a removed one waits for it to take over."""
+    if service.history or now_ns < ns(service.meta.created_at) + _RENAME_PATIENCE_NS:
+        return False
+    tasks = view.tasks_of_service(service.id).values()
+    is_trying = any(is_live(task) and has_started(task) for task in tasks)
+    if is_trying or sum(is_failure(task.status) for task in tasks) < _RENAME_ATTEMPTS:
+        return False
+    holds_up_rename = services_awaiting_image(view, service.id) and retiring_after(view, service.id)
+    return bool(holds_up_rename or renamed_from(view, service))
+
+
+def has_failures_in_update(view: View, service: Service) -> bool:
+    """Say whether a task that came since the update began has failed, or is unready."""
+    return any(is_failure(task.status) or task.status.unready for task in tasks_since_update(view, service))
+
+
+def tasks_since_update(view: View, service: Service) -> list[Task]:
+    """Return the tasks that were created since the service's update began."""
+    began_ns = ns(service.update_status.started_at)
+    return [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
+
+
+def has_never_worked(view: View, service: Service, now_ns: int) -> bool:
+    """Say whether the present release was tried, and none of its tasks has worked for long enough."""
     tasks = _own_tasks(view, service)
     is_in_doubt = any(is_failure(task.status) or awaits_proof(task) or has_long_first_start(task) for task in tasks)
     if service.HasField("restart_asked_at") or not is_in_doubt:

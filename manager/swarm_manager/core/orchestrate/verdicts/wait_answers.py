@@ -1,0 +1,80 @@
+"""What a client that waits for a service is told: the verdict on its write, with advice."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.states import is_wanted
+
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
+from swarm_manager.core.orchestrate.verdicts.dead_ends import latest_failure
+from swarm_manager.core.orchestrate.verdicts.due_removals import has_removals_due
+from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
+from swarm_manager.core.orchestrate.verdicts.failure_notes import (
+    failure_notes,
+    held_up_notes,
+    overdue_notes,
+    pruned_notes,
+)
+from swarm_manager.core.orchestrate.verdicts.judge import judge
+from swarm_manager.core.orchestrate.verdicts.progress import report_of
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
+from swarm_manager.core.state.snapshot import View
+
+_Sees = Callable[[Service | Task], bool]
+
+FAILED_VERDICTS = frozenset(
+    {ServiceProgress.VERDICT_FAILED, ServiceProgress.VERDICT_UPDATE_PAUSED, ServiceProgress.VERDICT_ROLLED_BACK}
+)
+
+
+class Wait(NamedTuple):
+    """What a client has asked."""
+
+    since: int  #: the version of the state that its write had, or else that at which it began to wait
+    names_version: bool
+    stable_ns: int
+    is_visible: _Sees
+
+
+def answer_to(wait: Wait, view: View, service: Service, now_ns: int) -> ServiceProgress:
+    """Report on the client's write to this service."""
+    verdict = judge(view, service, now_ns, since=_version_meant(wait, view, service), stable_ns=wait.stable_ns)
+    report = report_of(verdict)
+    _add_advice(view, service, report, now_ns, wait.is_visible)
+    if verdict.state == report.VERDICT_WAITING and (failure := latest_failure(view, service)):
+        report.latest_failure = failure
+        report.dead_end = verdict.is_dead_end(wait.since)
+    # A success is told one plan later, so that the user's next command does not find what the deploy has removed.
+    if verdict.state == report.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, wait.stable_ns):
+        report.verdict = report.VERDICT_WAITING
+        report.reason = "what it replaces is about to be removed"
+    return report
+
+
+def _version_meant(wait: Wait, view: View, service: Service) -> int:
+    """A client that names no version means a user's latest write, so an automatic rollback fails its wait."""
+    if not wait.names_version and is_undone(view, service):
+        return min(wait.since, service.spec_version.index - 1)
+    return wait.since
+
+
+def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: int, is_visible: _Sees) -> None:
+    if report.superseded or report.verdict not in (*FAILED_VERDICTS, report.VERDICT_WAITING):
+        return
+    if (remedy := way_back(view, service)) is not None:
+        report.way_back.CopyFrom(remedy)
+    was_rolled_back = report.verdict == report.VERDICT_ROLLED_BACK
+    if (task := telling_task(view, service, now_ns, was_rolled_back=was_rolled_back)) and is_visible(task):
+        report.log_task_id = task.id
+    if report.verdict == report.VERDICT_UPDATE_PAUSED or (was_rolled_back and is_undone(view, service)):
+        report.notes.extend(failure_notes(view, service))
+        if runs_once(view, service):
+            report.notes.extend(held_up_notes(view, service, is_visible))
+    elif report.verdict == report.VERDICT_FAILED:
+        report.notes.extend(held_up_notes(view, service, is_visible))
+        report.notes.extend(overdue_notes(filter(is_wanted, view.tasks_of_service(service.id).values())))
+    if report.verdict in FAILED_VERDICTS:
+        report.notes.extend(pruned_notes(view, service, is_visible))
