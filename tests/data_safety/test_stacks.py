@@ -33,3 +33,10 @@ def test_a_digest_repeats_and_changes_without_a_rule(process):
 
 def test_the_listed_rules_exist():
     assert all(callable(function_of(rule)) for rule in RULES)
+
+
+def test_a_leader_may_die_while_it_replaces_a_job_that_waits(process):
+    steps = parse(
+        "stack front,api,job,db started 3 order=stop-first good; deploy all=moved 0=quits +6; deploy 2=crashes"
+    )
+    assert process.apply(check, (steps, 59)) == ""

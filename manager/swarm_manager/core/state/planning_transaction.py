@@ -152,7 +152,8 @@ class PlanningTransaction(Transaction):
                     continue
                 version = 0 if old is None else old.meta.version.index
                 if new is None:
-                    deletions.append(Change(kind=kind, id=object_id, delete=True, expected_version=version))
+                    deletion = Change(kind=kind, id=object_id, delete=True, expected_version=version)
+                    (written if _is_waiting_run(old) else deletions).append(deletion)
                     continue
                 change = self._change_with(kind, object_id, new)
                 change.expected_version = version
@@ -167,3 +168,10 @@ class PlanningTransaction(Transaction):
         change.kind = kind
         change.id = object_id
         return change
+
+
+def _is_waiting_run(deleted: Stored) -> bool:
+    """Say whether it is a job's task without a node. The next run takes its slot without naming it as replaced."""
+    if not isinstance(deleted, Task):
+        return False
+    return deleted.of_job and deleted.status.state < TaskState.TASK_STATE_ASSIGNED
