@@ -2,10 +2,12 @@
 
 import pytest
 
+from tests.data_safety.answers import answers_of
 from tests.data_safety.digests import digest_of
 from tests.data_safety.rules import RULES, function_of, guarded_by
-from tests.data_safety.run import parse
+from tests.data_safety.run import parse, seeded_run
 from tests.data_safety.search import check
+from tests.data_safety.stack_run import StackRun
 from tests.sampling import sampled
 
 SEEDS = 8  # `scripts/soak data --stacks` tries more
@@ -40,3 +42,11 @@ def test_a_leader_may_die_while_it_replaces_a_job_that_waits(process):
         "stack front,api,job,db started 3 order=stop-first good; deploy all=moved 0=quits +6; deploy 2=crashes"
     )
     assert process.apply(check, (steps, 59)) == ""
+
+
+def test_the_rollback_of_a_later_stop_does_not_fail_a_deploy():
+    with seeded_run(0, StackRun) as run:
+        for step in parse("stack front,api started 1 order=stop-first; stop 0; service-rollback 0"):
+            run.take(step)
+        waited = answers_of(run.world).wait.progress["s_front0"]
+    assert waited.verdict == waited.VERDICT_CONVERGED

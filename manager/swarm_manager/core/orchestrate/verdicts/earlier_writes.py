@@ -9,6 +9,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import was_rolled_back
 from swarm_manager.core.orchestrate.specs.spec_fates import Fate
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause
+from swarm_manager.core.releases import specs_until
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -19,7 +20,7 @@ def end_of_write(service: Service, version: int, fate: Fate | None) -> Cause | N
     """Return what has ended the spec of the write with this version; None while that spec lives on."""
     if fate is None:
         is_rolled_back = was_rolled_back(service, version) and not _began_rollback_by(service, version)
-        return Cause.ROLLED_BACK if is_rolled_back else None
+        return Cause.ROLLED_BACK if is_rolled_back and not _has_spec_of(service, version) else None
     if _is_forgotten(service, version):
         return Cause.FORGOTTEN
     if fate.is_automatic_rollback:
@@ -52,6 +53,11 @@ def _began_rollback_by(service: Service, version: int) -> bool:
     """
     until = [revision for revision in service.history if revision.version.index <= version]
     return len(until) > 1 and ns(service.update_status.started_at) <= ns(until[1].replaced_at)
+
+
+def _has_spec_of(service: Service, version: int) -> bool:
+    """Say whether the spec is again that of this version, as when a rollback has undone only a later stop."""
+    return specs_until(service, version)[-1:] == [service.spec]
 
 
 def _is_forgotten(service: Service, version: int) -> bool:
