@@ -84,6 +84,7 @@ nav:
       - reference/glossary.md
   - Internals:
       - architecture.md
+      - internals/deploys.md
       - internals/raft.md
       - internals/testing.md
       - internals/design.md
