@@ -9,7 +9,6 @@ export * from "./layout";
 export * from "./links";
 export * from "./loading";
 export * from "./notices";
-export * from "./ProblemList";
 export * from "./SettingsLink";
 export * from "./status";
 export * from "./Table";

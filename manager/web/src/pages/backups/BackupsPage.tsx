@@ -5,6 +5,7 @@ import { ObjectKind } from "@proto/objects_pb";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
+import { ProblemList } from "@/repairs/ProblemList";
 import { nameOf, secondsColumn, shownNameOf } from "@/resources/objects";
 import {
   ActionDialog,
@@ -18,7 +19,6 @@ import {
   Judged,
   Loaded,
   Page,
-  ProblemList,
   SettingsLink,
   Status,
   Table,

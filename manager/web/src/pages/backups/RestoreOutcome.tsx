@@ -6,8 +6,9 @@ import { Backups } from "@proto/backups_pb";
 import type { ComponentChildren } from "preact";
 import { call } from "@/api/calls";
 import { may, nodes } from "@/api/overview";
+import { ProblemList } from "@/repairs/ProblemList";
 import { nameOf, shownNameOf } from "@/resources/objects";
-import { ActionDialog, Ago, Button, DialogButton, Notice, ProblemList, type Tone } from "@/ui";
+import { ActionDialog, Ago, Button, DialogButton, Notice, type Tone } from "@/ui";
 
 const { cancelBackups } = Backups.method;
 const ENDS: Partial<Record<Phase, [Tone, string]>> = {

@@ -3,7 +3,8 @@ import { type Judgement, type NodeRow, Severity } from "@proto/overview_pb";
 import { NodeRole, NodeState } from "@proto/types_pb";
 import { Rocket } from "lucide-preact";
 import { cluster, interruptedAt, may, nodes, problems, services, tasks } from "@/api/overview";
-import { Button, Notice, Page, ProblemList, Status } from "@/ui";
+import { ProblemList } from "@/repairs/ProblemList";
+import { Button, Notice, Page, Status } from "@/ui";
 import { NodeMap } from "./NodeMap";
 
 export function ClusterPage() {

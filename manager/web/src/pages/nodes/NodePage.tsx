@@ -10,6 +10,7 @@ import { may, nodes, services, tasksByNode } from "@/api/overview";
 import { path } from "@/app/router";
 import type { PageProps } from "@/app/routes";
 import { LogView } from "@/logs/LogView";
+import { ProblemList } from "@/repairs/ProblemList";
 import {
   Ago,
   Badge,
@@ -21,7 +22,6 @@ import {
   Loaded,
   Notice,
   Page,
-  ProblemList,
   serviceColour,
   Table,
   Tabs,

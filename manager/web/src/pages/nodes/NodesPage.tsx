@@ -5,19 +5,8 @@ import type { NodeRow } from "@proto/overview_pb";
 import { NodeRole } from "@proto/types_pb";
 import { Plus, Stethoscope } from "lucide-preact";
 import { may, nodes, tasksByNode } from "@/api/overview";
-import {
-  Badge,
-  byName,
-  counted,
-  Dialog,
-  DialogButton,
-  enumName,
-  Judged,
-  NodeLink,
-  Page,
-  ProblemList,
-  Table,
-} from "@/ui";
+import { ProblemList } from "@/repairs/ProblemList";
+import { Badge, byName, counted, Dialog, DialogButton, enumName, Judged, NodeLink, Page, Table } from "@/ui";
 import { LoadMeters } from "@/usage/LoadMeters";
 import { useNodeLoads } from "@/usage/nodeLoads";
 import { Checks } from "./Checks";

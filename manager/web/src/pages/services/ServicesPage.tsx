@@ -1,5 +1,6 @@
 import { services } from "@/api/overview";
-import { counted, Page, ProblemList } from "@/ui";
+import { ProblemList } from "@/repairs/ProblemList";
+import { counted, Page } from "@/ui";
 import { DeployButton } from "../deploy/DeployButton";
 import { ServiceTable } from "./ServiceTable";
 

@@ -9,20 +9,8 @@ import type { PageProps } from "@/app/routes";
 import { FollowCard } from "@/follow/FollowCard";
 import { useFollows } from "@/follow/follows";
 import { LogView } from "@/logs/LogView";
-import {
-  Ago,
-  CodeBlock,
-  concerning,
-  counted,
-  DialogButton,
-  Empty,
-  incidentsOf,
-  Judged,
-  Loaded,
-  Page,
-  ProblemList,
-  Tabs,
-} from "@/ui";
+import { concerning, incidentsOf, ProblemList } from "@/repairs/ProblemList";
+import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, Tabs } from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EditButton } from "../deploy/DeployButton";
 import { EventList } from "../events/EventList";

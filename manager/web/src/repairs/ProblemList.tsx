@@ -3,12 +3,8 @@ import { ChevronDown } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { may, nodes, problems, services } from "@/api/overview";
 import { address, path } from "@/app/router";
-import { offered, RepairButton } from "@/repairs/Repairs";
-import { Button } from "./buttons";
-import { counted } from "./format";
-import { Notice } from "./notices";
-import { toneOf } from "./status";
-import { Ago } from "./time";
+import { Ago, Button, counted, Notice, toneOf } from "@/ui";
+import { offered, RepairButton } from "./Repairs";
 
 const SHOWN_AT_FIRST = 4;
 
