@@ -32,8 +32,6 @@ _KIND_OF_CONDITION = {
     ServiceDependency.CONDITION_HEALTHY: BlockerKind.NOT_HEALTHY,
     ServiceDependency.CONDITION_COMPLETED: BlockerKind.NOT_COMPLETED,
 }
-#: The kinds that `unmet_conditions` yields.
-UNMET_KINDS = frozenset({BlockerKind.ABSENT, BlockerKind.FELL_BACK, *_KIND_OF_CONDITION.values()})
 
 
 def unmet_conditions(

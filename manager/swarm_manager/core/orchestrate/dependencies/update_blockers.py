@@ -3,9 +3,9 @@
 A rule looks at the state, and yields a `Blocker` for each other service that the update has to wait for. While there is
 one, the update begins no further slot. The user reads of the first one, so what only a user can end comes first.
 
-To add a rule, write such a function, give it a `BlockerKind` with a sentence in `blocker.py`, and list it below. A
-service is planned again when one of its dependencies changes. A rule that looks at anything else also needs a line in
-`_scope_of` in `core/planner.py`.
+To add a rule, write such a function, give it a `BlockerKind` with a sentence in `blocker.py`, and list it in the table.
+If a failure can lie behind it, `_present_blockers` asks it too. A service is planned again when one of its dependencies
+changes. A rule that looks at anything else also needs a line in `_scope_of` in `core/planner.py`.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -16,7 +16,6 @@ from swarm_api.specs_pb2 import ServiceDependency
 
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.dependencies.conditions import (
-    UNMET_KINDS,
     accepts_old_dependency,
     has_failed_task,
     is_failing,
@@ -30,27 +29,6 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 _Rule = Callable[[View, Service], Iterable[Blocker]]
-
-
-def update_blocker(view: View, service: Service) -> Blocker | None:
-    """Return what the service's update or rollback waits for; None if it may go on."""
-    return next(_blockers(view, service), None)
-
-
-def _blockers(view: View, service: Service) -> Iterator[Blocker]:
-    for rule in _rules_for(service):
-        yield from rule(view, service)
-
-
-def _rules_for(service: Service) -> tuple[_Rule, ...]:
-    if _is_rolling_back(service) and is_admitted(service, service.spec):  # a repair waits for as little as it can
-        return (_repeated_one_shots,)
-    return (
-        taken_back,  # the migration that came with this release was rolled back
-        awaited_images,  # another service of the deploy lacks its image
-        _unready_dependencies,  # a condition of `depends_on` is not met by the dependency's new version
-        unproven_dependencies,  # the dependency's new version runs, but does not listen yet
-    )
 
 
 def _unready_dependencies(view: View, service: Service) -> Iterator[Blocker]:
@@ -71,6 +49,23 @@ def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Serv
     if needed is None or dependency.condition != dependency.CONDITION_COMPLETED or has_failed_task(view, needed):
         return False
     return _is_rolling_back(needed) or ns(needed.meta.updated_at) >= ns(rolled_back.update_status.started_at)
+
+
+_OF_UPDATE: tuple[_Rule, ...] = (
+    taken_back,  # the migration that came with this release was rolled back
+    awaited_images,  # another service of the deploy lacks its image
+    _unready_dependencies,  # a condition of `depends_on` is not met by the dependency's new version
+    unproven_dependencies,  # the dependency's new version runs, but does not listen yet
+)
+#: A rollback to a release that was admitted is a repair, so it waits for as little as it can.
+_OF_REPAIR: tuple[_Rule, ...] = (_repeated_one_shots,)
+
+
+def update_blocker(view: View, service: Service) -> Blocker | None:
+    """Return what the service's update or rollback waits for; None if it may go on."""
+    is_repair = _is_rolling_back(service) and is_admitted(service, service.spec)
+    rules = _OF_REPAIR if is_repair else _OF_UPDATE
+    return next((blocker for rule in rules for blocker in rule(view, service)), None)
 
 
 def blocking_service(view: View, service: Service) -> Service | None:
@@ -94,14 +89,11 @@ def blocking_service(view: View, service: Service) -> Service | None:
 
 def _present_blockers(view: View, service: Service) -> Iterator[Blocker]:
     """Yield the blockers that hold something up now, and behind which there may be a failure."""
-    kinds: set[BlockerKind] = set()
     if service.update_status.state == UpdateStatus.STATE_UPDATING:
-        kinds.add(BlockerKind.IMAGE_MISSING)
+        yield from awaited_images(view, service)
     has_waiting_release = service.rollout.stalled or not is_admitted(service, service.spec)
     if has_waiting_release and not _is_rolling_back(service):
-        kinds |= UNMET_KINDS
-    if kinds:
-        yield from (blocker for blocker in _blockers(view, service) if blocker.kind in kinds)
+        yield from _unready_dependencies(view, service)
 
 
 def _is_rolling_back(service: Service) -> bool:

@@ -7,6 +7,9 @@ There is one formula. A slot may be disrupted while
 Example: of five replicas with a parallelism of 2, slot 1 starts its new task. Slot 2 may follow. If slot 5 crashes
 first, it is missing, and slot 2 waits. Slot 5 itself may go, because replacing it takes nothing away.
 
+A slot whose old task still runs for a successor counts as missing when a further slot is to begin. A slot that was
+failing before the update waits only for those that are changing.
+
 The disruption budgets (`slots/budget.py`) are a separate limit, which drains and moves obey too.
 """
 
@@ -36,7 +39,8 @@ class Allowance:
 
     def may_disrupt(self, slot: Slot, missing: AbstractSet[SlotKey] = frozenset()) -> bool:
         """Say whether the service can spare the slot while it lacks these."""
-        return len(self.changing | (missing - {slot.key})) < self.limit
+        others = missing - self.changing - {slot.key}
+        return len(self.changing) + len(others) < self.limit
 
 
 class DueSlot(NamedTuple):

@@ -156,6 +156,7 @@ def _has_quit(task: Task) -> bool:
 
 
 def _allows_fallback(service: Service) -> bool:
+    """Say whether no failure action is named. One that is named `pause` also sets `only_pauses`."""
     config = config_in_force(service)
     return config.failure_action == UpdateConfig.FAILURE_ACTION_PAUSE and not config.only_pauses
 

@@ -23,7 +23,7 @@ def set_update_status(
     status = new.update_status
     status.state = state
     status.message = message
-    status.failed = state in PAUSED
+    status.failed = state in PAUSED  # the planner pauses only after a failure; a user's pause is set elsewhere
     status.ClearField("completed_at")
     if not continues:
         status.ClearField("awaits_images_of")

@@ -43,11 +43,11 @@ def judge(
     if since is not None:
         fate = fate_of(service, since)
         if ending := end_of_write(service, since, fate):
-            return Verdict(ending, cause, census, fate)
+            return Verdict(ending, cause_of_tasks=cause, census=census, fate=fate)
     is_waiting = census.aim is not Aim.END and STATE_OF_CAUSE[cause] == ServiceProgress.VERDICT_WAITING
     if is_waiting and not census.counts.running and is_failed_rename(view, service, census.now_ns):
-        return Verdict(Cause.RENAME_FAILED, cause, census)
-    return Verdict(cause, cause, census)
+        return Verdict(Cause.RENAME_FAILED, cause_of_tasks=cause, census=census)
+    return Verdict(cause, cause_of_tasks=cause, census=census)
 
 
 def _is_falling_back(census: Census) -> bool:

@@ -2,7 +2,7 @@
 
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.kinds import name_of
-from swarm_api.objects_pb2 import Service, SpecOutcome, Task, UpdateStatus
+from swarm_api.objects_pb2 import Service, SpecOutcome, UpdateStatus
 from swarm_api.states import is_failure, problem_of
 
 from swarm_manager.core.data.inherited_mounts import anonymous_targets
@@ -82,9 +82,7 @@ def _add_details(report: ServiceProgress, census: Census, cause: Cause) -> None:
     view, service = census.view, census.service
     if why := rebalance_waits_for(view, service):
         report.rebalance_waits_for = why
-    report.wait_is_limited = cause is Cause.FALLING_BACK or any(
-        _has_time_to_listen(census, task) for task in census.awaited
-    )
+    report.wait_is_limited = cause is Cause.FALLING_BACK or _has_time_to_listen(census)
     if cause is Cause.CONVERGED:
         report.anonymous_targets.extend(anonymous_targets(census.wanted))
         report.unsent_files.extend(files_not_applied(view, service))
@@ -93,13 +91,15 @@ def _add_details(report: ServiceProgress, census: Census, cause: Cause) -> None:
             report.folder_warnings.append(not_applied(report.unsent_files))
 
 
-def _has_time_to_listen(census: Census, task: Task) -> bool:
+def _has_time_to_listen(census: Census) -> bool:
     """Say whether the time for a proof runs. Only a slot's first try counts, as restarts could go on forever."""
     view = census.view
-    if not (view.is_known_to_run(task) and awaits_proof(task)) or is_overdue(task):
+    unproven = (task for task in census.awaited if view.is_known_to_run(task) and awaits_proof(task))
+    predecessors = [view.tasks.get(task.replaces) for task in unproven if not is_overdue(task)]
+    if not predecessors:
         return False
-    previous = view.tasks.get(task.replaces)
-    return previous is None or outdated_test(view, census.service)(previous)
+    is_outdated = outdated_test(view, census.service)
+    return any(previous is None or is_outdated(previous) for previous in predecessors)
 
 
 def _reason(census: Census, cause: Cause, awaited: str) -> str:
