@@ -44,9 +44,12 @@ def test_a_leader_may_die_while_it_replaces_a_job_that_waits(process):
     assert process.apply(check, (steps, 59)) == ""
 
 
-def test_the_rollback_of_a_later_stop_does_not_fail_a_deploy():
+@pytest.mark.parametrize(
+    ("changes", "verdict"), [("stop 0", "VERDICT_CONVERGED"), ("stop 0; start", "VERDICT_STOPPED")]
+)
+def test_the_rollback_of_a_later_change_does_not_fail_a_deploy(changes, verdict):
     with seeded_run(0, StackRun) as run:
-        for step in parse("stack front,api started 1 order=stop-first; stop 0; service-rollback 0"):
+        for step in parse(f"stack front,api started 1 order=stop-first; {changes}; service-rollback 0"):
             run.take(step)
         waited = answers_of(run.world).wait.progress["s_front0"]
-    assert waited.verdict == waited.VERDICT_CONVERGED
+    assert waited.verdict == getattr(waited, verdict)

@@ -9,7 +9,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import was_rolled_back
 from swarm_manager.core.orchestrate.specs.spec_fates import Fate
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause
-from swarm_manager.core.releases import specs_until
+from swarm_manager.core.releases import release_of, specs_until
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -20,7 +20,7 @@ def end_of_write(service: Service, version: int, fate: Fate | None) -> Cause | N
     """Return what has ended the spec of the write with this version; None while that spec lives on."""
     if fate is None:
         is_rolled_back = was_rolled_back(service, version) and not _began_rollback_by(service, version)
-        return Cause.ROLLED_BACK if is_rolled_back and not _has_spec_of(service, version) else None
+        return Cause.ROLLED_BACK if is_rolled_back and not _undid_only_later_change(service, version) else None
     if _is_forgotten(service, version):
         return Cause.FORGOTTEN
     if fate.is_automatic_rollback:
@@ -55,9 +55,12 @@ def _began_rollback_by(service: Service, version: int) -> bool:
     return len(until) > 1 and ns(service.update_status.started_at) <= ns(until[1].replaced_at)
 
 
-def _has_spec_of(service: Service, version: int) -> bool:
-    """Say whether the spec is again that of this version, as when a rollback has undone only a later stop."""
-    return specs_until(service, version)[-1:] == [service.spec]
+def _undid_only_later_change(service: Service, version: int) -> bool:
+    """Say whether the rollback has undone a change after this version, such as a stop, and left its release."""
+    began_ns = ns(service.update_status.started_at)
+    replaced = (revision.version.index for revision in service.history if ns(revision.replaced_at) >= began_ns)
+    specs = specs_until(service, version)
+    return min(replaced, default=0) > version and bool(specs) and release_of(specs[-1]) == release_of(service.spec)
 
 
 def _is_forgotten(service: Service, version: int) -> bool:
