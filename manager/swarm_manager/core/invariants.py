@@ -61,12 +61,12 @@ def backward_steps(old: View, new: View) -> list[str]:
 def early_starts(old: View, new: View) -> list[str]:
     """Tasks that were allowed to run while another one of their slot was still being stopped, one sentence each.
 
-    What runs on a node that is down or gone cannot be waited for.
+    What runs on a node that is down or gone cannot be waited for. A task that missed its turn never started.
     """
 
     def is_stopping(task: Task) -> bool:
         is_held = is_live(task) and is_assigned(task) and not new.node_is_gone(task.node_id)
-        return is_held and not _is_wanted(task)
+        return is_held and not _is_wanted(task) and task.turn != Task.TURN_MISSED
 
     def is_released(task: Task | None) -> bool:
         return task is not None and task.desired_state >= TASK_STATE_RUNNING
