@@ -14,6 +14,7 @@ import socketserver
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -43,10 +44,16 @@ _LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization f
 # These may also come from a quota or a proxy. A file's "permission denied" is none of them.
 _DENIAL = re.compile(r"(^|: )(denied|forbidden)\b|insufficient_scope|\b403 forbidden|\b(http|status|code):? 403\b")
 _RATE_LIMIT = re.compile(r"\btoomanyrequests:|too many requests|\b(http|status|code):? 429\b")
+_SERVER_ERROR = re.compile(r"\b50[0234] (internal server error|bad gateway|service unavailable|gateway time)")
+_BUSY_PAUSES_S = (0.3, 1.0, 2.0)  # some registries allow one request a second, and a deploy asks for all its images
 _ABSENCE = re.compile(r"manifest unknown|name unknown|: not found$|no matching manifest|no such host")
 
 T = TypeVar("T")
 Auth = dict[str, str]  # empty: no login
+
+
+class RegistryBusyError(RefusedError):
+    """A registry has answered that it cannot serve now, which says nothing about the image."""
 
 
 def pull(
@@ -121,7 +128,23 @@ def _ask_in_turn(
     *,
     may_use_node_login: bool = True,
 ) -> T:
-    name, reasons, is_final = parse_image(image), [], True
+    """Ask each source, and all of them again if one was busy and no other has helped."""
+    for pause_s in _BUSY_PAUSES_S:
+        with suppress(RegistryBusyError):
+            return _ask_each(api, image, sources, ask, may_use_node_login=may_use_node_login)
+        time.sleep(pause_s)
+    return _ask_each(api, image, sources, ask, may_use_node_login=may_use_node_login)
+
+
+def _ask_each(
+    api: DockerApi,
+    image: str,
+    sources: Sequence[RegistrySource],
+    ask: Callable[[str, Auth], T],
+    *,
+    may_use_node_login: bool,
+) -> T:
+    name, reasons, is_final, is_busy = parse_image(image), [], True, False
     for source in sources or [RegistrySource(host=name.registry)]:
         with reachable(source) as host:
             auth, login_problem = auth_of(source, host) or {}, ""
@@ -139,6 +162,9 @@ def _ask_in_turn(
             except EngineError as error:
                 reasons.append(_reason(source, words_of(error, source, host)) + login_problem)
                 is_final &= _is_final(str(error).lower())
+                is_busy |= any(answer.search(str(error).lower()) for answer in (_RATE_LIMIT, _SERVER_ERROR))
+    if is_busy:
+        raise RegistryBusyError("; ".join(reasons))
     raise (ImageRefusedError if is_final else RefusedError)("; ".join(reasons))
 
 

@@ -16,7 +16,7 @@ from swarm_api.registries_pb2 import (
 from swarm_worker.engine import registry
 from swarm_worker.engine.calls import images
 from swarm_worker.rpc.base import ContainerRpcs
-from swarm_worker.tasks.runtime import EngineError, RefusedError
+from swarm_worker.tasks.runtime import EngineError, RefusedError, UnavailableError
 
 _THREADS = ThreadPoolExecutor(8, "registry")  # a slow registry must not hold the event loop's own
 
@@ -48,7 +48,11 @@ class RegistryRpcs(ContainerRpcs):
                 await run(_THREADS, registry.pull, api, pinned_name(image, digest), sources)
                 await self._images.adopt(pinned_name(image, digest))
         except RefusedError as error:
-            raise RefusedError(f"The image {image} cannot be pulled: {error}") from error
+            # A deploy takes a refusal to mean that the image is nowhere.
+            is_passing = isinstance(error, registry.RegistryBusyError) and not request.pull
+            raise (UnavailableError if is_passing else RefusedError)(
+                f"The image {image} cannot be pulled: {error}"
+            ) from error
         return found
 
     async def PublishImage(self, request: PublishImageRequest) -> PublishImageResponse:
