@@ -75,6 +75,7 @@ from swarm_manager.leader.certificate_orderer import CertificateOrderer
 from swarm_manager.leader.clock_reporter import report_clocks
 from swarm_manager.leader.data_finder import DataFinder
 from swarm_manager.leader.image_keeper import ImageKeeper
+from swarm_manager.leader.late_images import LateImages
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
@@ -416,6 +417,7 @@ class Manager:
                 "backups": BackupRunner(store, self._tunnels).run,
                 "restores": RestoreRunner(store, self._tunnels).run,
                 "images": self._image_keeper.run,
+                "late images": LateImages(store, self._tunnels, sessions.is_connected).run,
                 "state backups": StateCopier(store).run,
                 "restored targets": partial(read_targets, store),
                 "ca": CaRotator(store).run,

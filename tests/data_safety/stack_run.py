@@ -31,7 +31,7 @@ EPISODES = (
     "deploy all=good {one}={bad} {other}={kind}",
     "deploy all=good 1={bad}; deploy 0=good",
     "deploy all=good 1={bad}; service-rollback 1",
-    "deploy all=good {one}=unpushed; push; resume {one}",
+    "deploy all=good {one}=unpushed; push",
     "deploy all=good {one}=unpushed; service-rollback {one}",
     "deploy {one}=renamed+{kind}",
     "deploy all=good {one}=renamed+{bad}",
@@ -141,6 +141,10 @@ class StackRun(ReleaseRun):
     def push(self):
         for member in self._members:
             self.world.push(member.image)
+        self.look()
+
+    def look(self):
+        self._manager.look_for_images()
 
     def stack_rollback(self):
         self._manager.request(RollbackStackRequest(id="s"))

@@ -3,7 +3,9 @@
 from hashlib import sha256
 
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.leader.late_images import LateImages
 from swarm_manager.relay.pin_images import PinImages
 from swarm_worker.core import effects, events
 
@@ -53,6 +55,11 @@ class StackWorld(PlainWorld):
 class PinningManager(Manager):
     def _preparation(self):
         return [PinImages(self._store, self), *super()._preparation()]
+
+    def look_for_images(self):
+        """Do one round of the leader's loop."""
+        for awaited in sorted(images_to_look_for(self._world.snapshot)):
+            self._run(LateImages(self._store, self, lambda _: True).look_for(awaited, self._store.term))
 
     async def call(self, node_id, method, requests, *_):
         if answer := getattr(self._world.engines, method, None):

@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
     spec_before_update,
     start_over,
 )
+from swarm_manager.core.orchestrate.updates.retries import can_retry, resume
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of, is_live
@@ -64,7 +65,7 @@ def accepting_rollback(view: View, service: Service) -> Service:
 
 def retried_if_corrected(view: View, service: Service, changed: Service, at: Timestamp) -> Service:
     """Return `changed` with its failed update resumed, if the change is about where or how soon tasks must listen."""
-    if _listening(service.spec) == _listening(changed.spec) or not _can_retry(view, changed):
+    if _listening(service.spec) == _listening(changed.spec) or not can_retry(view, changed):
         return changed
     return resumed(changed, caller_name(), at)
 
@@ -73,20 +74,13 @@ def _listening(spec: ServiceSpec) -> tuple[object, ...]:
     return spec.routes, spec.endpoint, spec.update.HasField("listen_timeout"), spec.update.listen_timeout
 
 
-def _can_retry(view: View, service: Service) -> bool:
-    """Say whether the update has failed, and left no slot dead: a resume would pass over that, and risk the next."""
-    if not service.update_status.failed or service.update_status.state not in _RESUMED:
-        return False
-    return all(is_live(task) for task in view.tasks_of_service(service.id).values() if is_wanted(task))
-
-
 def run_again_if_due(view: View, service: Service, deployed: Service, at: Timestamp) -> Service:
     """Return `deployed`, which is the service after a deploy, with another run if it is a changed job or has failed."""
     if is_other_job(service.spec, deployed.spec) or _last_run_had_other_image(view, deployed):
         again = copy_of(deployed)
         again.job_iteration.index = service.job_iteration.index + 1
         return again
-    if _can_retry(view, deployed):
+    if can_retry(view, deployed):
         return resumed(accepting_rollback(view, deployed), caller_name(), at)
     is_active = any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(service.id).values())
     if is_active or deployed.spec.HasField("schedule") or is_replacing(service.spec, deployed.spec):
@@ -172,6 +166,10 @@ def _refuse_canary_of_all(view: View, service: Service, spec: ServiceSpec, share
 def paused(service: Service, who: str, at: Timestamp) -> Service:
     """The service with its update paused: replacements that have started are finished, no more are started."""
     state = service.update_status.state
+    if state in _RESUMED and service.update_status.failed:
+        changed = copy_of(service)
+        changed.update_status.stays_paused = True
+        return changed
     if state in _RESUMED:
         return service
     if state not in _PAUSED:
@@ -193,11 +191,7 @@ def resumed(service: Service, who: str, at: Timestamp) -> Service:
     if state not in _RESUMED:
         raise RefusedError(f"Service {service.spec.annotations.name} has no paused update to resume.")
     changed = copy_of(service)
-    running = _RESUMED[state]
-    changed.update_status.state = running
-    changed.update_status.resumed_at.CopyFrom(at)
-    changed.update_status.failed = False
-    changed.update_status.message = f"{_WORDS[running]} resumed by {who or 'a user'}"
+    resume(changed.update_status, f"{_WORDS[_RESUMED[state]]} resumed by {who or 'a user'}", at)
     return changed
 
 

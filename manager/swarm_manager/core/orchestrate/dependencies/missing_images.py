@@ -5,7 +5,7 @@ Theory of operation
     database with a new password.  So the deploy notes in their updates whose images they await.
 
     A service that lacks its image cannot try to get it before its dependencies are updated, so the deploy pauses its
-    update.  The others go on when a user corrects or resumes it.  A new service or a job has no update, and keeps
+    update.  The others go on when it is corrected or resumed.  A new service or a job has no update, and keeps
     trying, so the others go on once it has started or has another image.  If it needs a service that the deploy
     updates, it could never try: that update is paused instead.
 """
@@ -52,7 +52,7 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
         if name_of(service) in staying:
             service.missing_image = service.spec.task.container.image
     for name, service in paused.items():
-        _pause(updated[name], service.spec.task.container.image, now)
+        _pause(updated[name], service, now)
 
 
 def awaited_images(view: View, service: Service) -> Iterator[Blocker]:
@@ -99,9 +99,11 @@ def _updates_to_pause(view: View, stuck: Service, staying: _ByName, updated: _By
     return set(map(name_of, needed)) & updated.keys()
 
 
-def _pause(service: Service, image: str, now: Timestamp) -> None:
+def _pause(service: Service, stuck: Service, now: Timestamp) -> None:
+    image = stuck.spec.task.container.image
     message = f"update paused before it began: no node has or can pull the image {image}"
     paused = UpdateStatus(state=UpdateStatus.STATE_PAUSED, started_at=now, message=message, failed=True)
+    paused.resumes_with_image_of = stuck.id
     service.update_status.CopyFrom(paused)
 
 

@@ -186,7 +186,14 @@ class Update:
             set_update_status(self._reconciler, UpdateStatus.STATE_ROLLBACK_PAUSED, f"rollback paused: {reason}")
         else:
             set_update_status(self._reconciler, UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
+            if all(task.status.image_refused for task in failed) and not self._status.was_resumed_for_image:
+                self._await_image()
         return True
+
+    def _await_image(self) -> None:
+        service = self._reconciler.service = copy_of(self._reconciler.service)
+        service.update_status.resumes_with_image_of = service.id
+        self._reconciler.txn.put(OBJECT_KIND_SERVICE, service)
 
     def _stop_with_others(self) -> bool:
         """Pause the update if a service that it came with has gone back, and say whether it did."""

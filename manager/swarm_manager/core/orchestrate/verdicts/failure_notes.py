@@ -11,6 +11,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
@@ -25,6 +26,8 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
         return
     if not runs_once(view, service):
         yield _what_serves(view, service)
+    if any(awaited.paused_id == service.id for awaited in images_to_look_for(view)):
+        yield "The update goes on by itself when the image arrives."
     if has_failed_on_data(view, service):
         yield (
             "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "

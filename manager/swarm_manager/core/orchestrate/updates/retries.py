@@ -1,0 +1,97 @@
+"""A failed update is tried again when something comes that it may only have lacked: its image, or its migration.
+
+A user's pause stands, and so does the failure action `pause`.
+"""
+
+from collections.abc import Iterator
+from itertools import filterfalse
+from typing import NamedTuple
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.update_states import PAUSED, ROLLING_BACK
+
+_AWAITS_IMAGE = "awaits an image"
+_by_trait = Lookup(SERVICE, lambda service: [_AWAITS_IMAGE] if service.update_status.resumes_with_image_of else [])
+
+
+def resume(status: UpdateStatus, message: str, at: Timestamp) -> None:
+    """Let a paused update or rollback go on. Earlier failures do not pause it again."""
+    status.state = status.STATE_ROLLBACK_STARTED if status.state in ROLLING_BACK else status.STATE_UPDATING
+    status.resumed_at.CopyFrom(at)
+    status.failed = False
+    status.message = message
+    status.ClearField("resumes_with_image_of")
+    status.ClearField("was_resumed_for_image")
+    status.ClearField("stays_paused")
+
+
+def can_retry(view: View, service: Service) -> bool:
+    """Say whether the update has failed, and left no slot dead: a resume would pass over that, and risk the next."""
+    if not service.update_status.failed or service.update_status.state not in PAUSED:
+        return False
+    return all(is_live(task) for task in view.tasks_of_service(service.id).values() if is_wanted(task))
+
+
+def _may_resume_by_itself(service: Service) -> bool:
+    status = service.update_status
+    is_to_stay = status.stays_paused or service.spec.update.only_pauses or service.pending_delete
+    return status.failed and status.state == status.STATE_PAUSED and not is_to_stay
+
+
+class AwaitedImage(NamedTuple):
+    """An image with which an update would go on."""
+
+    paused_id: str
+    owner: str  #: the name of the service that has the image, whose login counts
+    image: str
+    may_pull: bool
+
+
+def images_to_look_for(view: View) -> Iterator[AwaitedImage]:
+    """Yield what `leader/late_images.py` keeps asking for."""
+    for service in filter(_may_resume_by_itself, _by_trait.find(view, _AWAITS_IMAGE)):
+        owner = view.services.get(service.update_status.resumes_with_image_of)
+        if owner is not None and not owner.pending_delete and owner.update_status.state not in ROLLING_BACK:
+            container = owner.spec.task.container
+            may_pull = container.pull_policy != container.PULL_POLICY_NEVER
+            yield AwaitedImage(service.id, name_of(owner), container.image, may_pull)
+
+
+def resumed_with_image(view: View, arrived: AwaitedImage, at: Timestamp) -> Service | None:
+    """Return the service with its update resumed; None if it does not wait for that image any more."""
+    if arrived not in images_to_look_for(view):
+        return None
+    service = copy_of(view.services[arrived.paused_id])
+    resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", at)
+    service.update_status.was_resumed_for_image = True
+    return service
+
+
+def retry_after_command(txn: PlanningTransaction, one_off: Service) -> None:
+    """Resume the update of a release that has crashed, if a user's command has just succeeded with that release.
+
+    Example: `up -d && run web migrate`, where the new `web` exits until its database is migrated.
+    """
+    service = txn.named(SERVICE, name_of(one_off).rpartition("_run_")[0])
+    if service is None or not (_may_resume_by_itself(service) and can_retry(txn, service)):
+        return
+    status = service.update_status
+    if ns(one_off.meta.created_at) <= max(ns(status.started_at), ns(status.resumed_at)):
+        return
+    has_succeeded = any(task.status.state == TASK_STATE_COMPLETE for task in txn.tasks_of_service(one_off.id).values())
+    tried = filterfalse(outdated_test(txn, service), txn.tasks_of_service(service.id).values())
+    if has_succeeded and any(task.status.state == TASK_STATE_FAILED for task in tried):
+        resumed = copy_of(service)
+        resume(resumed.update_status, "update resumed, because a command has succeeded with its release", txn.now)
+        txn.put(SERVICE.number, resumed)

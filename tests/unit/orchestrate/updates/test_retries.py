@@ -1,0 +1,72 @@
+"""A failed update goes on when its image or its migration comes."""
+
+import pytest
+from swarm_api.containers_pb2 import RunStart
+from swarm_api.control_pb2 import CreateServiceRequest, RemoveRequest, UpdateServiceRequest
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_manager.relay.one_off import one_off_spec
+
+from tests.data_safety.answers import answers_of
+from tests.data_safety.release_world import release_of
+from tests.data_safety.run import parse, seeded_run
+from tests.data_safety.stack_run import StackRun
+
+deploys = pytest.mark.parametrize("deploy", ["0=unpushed", "all=good 0=unpushed", "all=good 0=renamed+unpushed"])
+
+
+def after(steps):
+    """Return the releases that run, and whether the deploy has succeeded."""
+    with seeded_run(0, StackRun) as run:
+        for step in parse(f"stack front,api started 1 order=stop-first; {steps}"):
+            run.take(step)
+        running = {release_of(process.task) for host in run.world.hosts.values() for process in host.running()}
+        latest = answers_of(run.world).history.revisions[0]
+    return running, latest.outcome == latest.OUTCOME_SUCCEEDED
+
+
+@deploys
+def test_the_old_release_serves_until_the_image_arrives(deploy):
+    assert after(f"deploy {deploy}; look") == ({"1-good"}, False)
+    running, has_succeeded = after(f"deploy {deploy}; push")
+    assert "2-unpushed" in running
+    assert has_succeeded
+
+
+@pytest.mark.parametrize("command", ["pause 0", "service-rollback 0", "stack-rollback"])
+def test_a_users_word_stands(command):
+    running, _ = after(f"deploy all=good 0=unpushed; {command}; push")
+    assert running == {"1-good"}
+
+
+def fail_deploy(stack):
+    for image in ("old:80", "crashes:80"):
+        stack.up({"web": {"image": image, "ports": ["8080:80"]}})
+    assert stack.at_port(8080) == {"old"}
+    stack.worker.broken_images.clear()
+
+
+def start_command(stack):
+    stack.request(CreateServiceRequest(spec=one_off_spec(stack.service("s_web").spec, RunStart(command=["migrate"]))))
+    stack.run(1)
+    return stack.tasks_with("crashes:80")[0]
+
+
+@pytest.mark.parametrize("is_removed_first", [False, True])
+@pytest.mark.parametrize(("end", "serving"), [(TASK_STATE_COMPLETE, "crashes"), (TASK_STATE_FAILED, "old")])
+def test_a_crashed_release_is_tried_again_after_its_migration(stack, end, serving, is_removed_first):
+    fail_deploy(stack)
+    task = start_command(stack)
+    if is_removed_first:
+        stack.request(RemoveRequest(id=task.service_id), "RemoveService")
+        stack.plan_until_done()
+    stack.end_task(task, end)
+    stack.settle()
+    assert stack.at_port(8080) == {serving}
+
+
+def test_a_command_does_not_end_a_users_pause(stack):
+    fail_deploy(stack)
+    stack.request(UpdateServiceRequest(id="s_web", command=UpdateServiceRequest.COMMAND_PAUSE))
+    stack.end_task(start_command(stack), TASK_STATE_COMPLETE)
+    stack.settle()
+    assert stack.at_port(8080) == {"old"}
