@@ -29,7 +29,7 @@ RULES = {
     "updates.update_failures.fallen_dependency": "",
     "dependencies.graph.restarted_with": [],
     "removals.stale_clients._askers": frozenset(),
-    "removals.stale_clients._may_call": False,
+    "removals.stale_clients._depends_on": False,
     "slots.parted_tasks.networks_to_join": [],
     "readiness.renames.renamed_from": None,
     "readiness.renames._has_dependent_of": False,

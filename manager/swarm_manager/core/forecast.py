@@ -15,6 +15,7 @@ from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
+from swarm_manager.core.orchestrate.removals.stale_clients import clients_to_restart
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
@@ -42,6 +43,7 @@ def _replaced(view: View, planned: View, changed: Collection[str]) -> set[str]:
     """The ids of the tasks that updates replace, and of the sidecars that lose their partners."""
     found: set[str] = set()
     left = [(view.services[service_id], False) for service_id in changed]
+    left += [(client, True) for service, _ in left for client in clients_to_restart(view, service)]
     while left:
         service, is_restarted = left.pop()
         if service.pending_delete or is_job(service.spec):

@@ -8,12 +8,12 @@ NETWORKS = {"first": {}, "second": {}}
 BOTH = list(NETWORKS)
 
 
-def deploy(stack, api_networks, **web):
+def deploy(stack, api_networks, *, dry_run=False, **web):
     services = {
         "web": {"image": "web:80", "networks": BOTH, **web},
         "api": {"image": "api:80", "networks": api_networks},
     }
-    stack.deploy(services, networks=NETWORKS)
+    return stack.deploy(services, dry_run=dry_run, networks=NETWORKS)
 
 
 def fronts(stack):
@@ -24,8 +24,8 @@ def fronts(stack):
     ("keys", "is_restarted"),
     [
         ({"depends_on": ["api"]}, True),
-        ({"x-routes": ["a.test"]}, True),
-        ({"ports": ["8000:80"]}, True),
+        ({"x-routes": ["a.test"]}, False),
+        ({"ports": ["8000:80"]}, False),
         ({"ports": ["6379:6379"]}, False),
         ({}, False),
     ],
@@ -34,6 +34,8 @@ def test_a_client_is_restarted_before_the_deploy_ends(stack, keys, is_restarted)
     deploy(stack, BOTH, **keys)
     stack.settle()
     before = fronts(stack)
+    plan = deploy(stack, ["second"], dry_run=True, **keys)
+    assert any(change.tasks for change in plan.changes if change.name == "s_web") == is_restarted
     deploy(stack, ["second"], **keys)
     for _ in range(30):
         stack.run(1)
