@@ -55,4 +55,8 @@ def test_a_port_that_no_file_names_moves_after_a_while_or_with_its_clients():
 def test_a_side_port_goes_after_a_while():
     assert judge([80, 9229], [80], named=[80, 9229], reached=[80]) == "waits for [9229]"
     assert judge([80, 9100], [80], named=[80], reached=[80, 9100]) == "waits for [9100]"
-    assert judge([9100], []) == "waits for [9100]"
+    assert judge([80, 9100], [80]) == "waits for [9100]"
+
+
+def test_a_task_with_no_port_left_has_failed():
+    assert judge([9100], []) == "needs [9100]"

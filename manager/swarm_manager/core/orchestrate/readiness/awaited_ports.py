@@ -5,7 +5,8 @@ ports on which the earlier tasks listened, these two kinds count.  If there are 
 A port that is no longer named was given up on purpose, and a newly named one takes its place.
 
 No file says where clients reach a service by its name.  So only a named port that was in use is indispensable.  For
-any other, it is enough that the task listens somewhere useful, once it has had the time to open the rest.
+any other, it is enough that the task listens somewhere useful, once it has had the time to open the rest.  A task
+with no port left has failed, even if no client has called the earlier ones yet.
 """
 
 from collections.abc import Iterable
@@ -42,7 +43,7 @@ def awaited_ports(proof: Proof, named: set[int], sockets: Sockets) -> Awaited:
         missing &= named
 
     useful = (in_use & named) | moved_to or in_use | _fixed(added)
-    is_cut_off = bool(in_use) and not useful & listening
+    is_cut_off = not useful & listening if in_use else bool(missing) and not listening
     is_only_on_loopback = bool(missing & reached & set(sockets.loopback_ports)) and not in_use & listening
     return Awaited(missing, is_cut_off or is_only_on_loopback or bool(missing & named & reached))
 
