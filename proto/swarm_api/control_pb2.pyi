@@ -1981,6 +1981,8 @@ class UpdateServiceRequest(_message.Message):
         """ignore `spec` and update all tasks to the canary's version"""
         COMMAND_RESTART: UpdateServiceRequest._Command.ValueType  # 4
         """ignore `spec` and replace all tasks as an update would, or only those of `task_ids`; run a job again"""
+        COMMAND_CLOSE_PORTS: UpdateServiceRequest._Command.ValueType  # 5
+        """ignore `spec` and close the `close_ports` at once"""
 
     class Command(_Command, metaclass=_CommandEnumTypeWrapper): ...
     COMMAND_CHANGE: UpdateServiceRequest.Command.ValueType  # 0
@@ -1992,6 +1994,8 @@ class UpdateServiceRequest(_message.Message):
     """ignore `spec` and update all tasks to the canary's version"""
     COMMAND_RESTART: UpdateServiceRequest.Command.ValueType  # 4
     """ignore `spec` and replace all tasks as an update would, or only those of `task_ids`; run a job again"""
+    COMMAND_CLOSE_PORTS: UpdateServiceRequest.Command.ValueType  # 5
+    """ignore `spec` and close the `close_ports` at once"""
 
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
@@ -2008,6 +2012,7 @@ class UpdateServiceRequest(_message.Message):
     REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
     REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
     IGNORE_BUDGET_FIELD_NUMBER: _builtins.int
+    CLOSE_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -2045,6 +2050,10 @@ class UpdateServiceRequest(_message.Message):
     def registry_login(self) -> _specs_pb2.SecretSpec:
         """as in CreateServiceRequest"""
 
+    @_builtins.property
+    def close_ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
+        """Of COMMAND_CLOSE_PORTS: ports that a deploy has removed, and that still serve (`Service.retiring`)."""
+
     def __init__(
         self,
         *,
@@ -2063,10 +2072,11 @@ class UpdateServiceRequest(_message.Message):
         refresh_image: _builtins.bool = ...,
         registry_login: _specs_pb2.SecretSpec | None = ...,
         ignore_budget: _builtins.bool = ...,
+        close_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "registry_login", b"registry_login", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "ignore_budget", b"ignore_budget", "refresh_image", b"refresh_image", "registry_login", b"registry_login", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "close_ports", b"close_ports", "command", b"command", "id", b"id", "ignore_budget", b"ignore_budget", "refresh_image", b"refresh_image", "registry_login", b"registry_login", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

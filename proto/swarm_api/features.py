@@ -17,6 +17,8 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.overwrite_files": "Overwriting the files of a written folder",
     "RestoreVolumeRequest.upload_id": "Overwriting the large files of a written folder",
+    "Command.COMMAND_CLOSE_PORTS": "Closing a port that waits for its removal",
+    "UpdateServiceRequest.close_ports": "Closing a port that waits for its removal",
     "BackupVolumeRequest.removed": "Getting back the files that a deploy has removed",
 }
 

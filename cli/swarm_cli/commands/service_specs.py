@@ -1,13 +1,14 @@
 """`swarm-cli service create|update`: the commands whose flags make a service's spec."""
 
+from operator import attrgetter
 from typing import Any
 
 import click
-from swarm_api.objects_pb2 import UpdateStatus
+from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import MODES
 from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import Share
+from swarm_api.types_pb2 import PortConfig, Share
 
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
@@ -201,6 +202,7 @@ def update(
     else:
         before = session.client.services.get(name)
         given["network_rm"] = [_as_stored(target, before.spec) for target in given["network_rm"]]
+        closing = _take_kept_ports(before, given)
 
         def change(spec: ServiceSpec) -> None:
             _apply(spec, given)
@@ -216,12 +218,24 @@ def update(
             on_warning=warn,
             allow_mount_changes=allow_mount_changes,
         )
-        if updated.spec_version == before.spec_version:
+        if closing:
+            session.client.services.close_ports(updated.id, closing)
+        elif updated.spec_version == before.spec_version:
             echo("Nothing changed: the service is already as asked. --force replaces its tasks all the same.", err=True)
     echo(updated.spec.annotations.name)
     wait_for(session, [updated.id], Wait(detach, quiet, timeout_s))
     if updated.HasField("canary") and not detach:
         _print_canary_hint(updated.id)
+
+
+def _take_kept_ports(service: Service, given: dict[str, Any]) -> list[PortConfig]:
+    """Return the ports of --publish-rm that wait for their removal. The flag keeps what concerns the spec."""
+    target = attrgetter("target_port", "protocol")
+    named = [port for ports in given["publish_rm"] for port in ports]
+    kept = [port for port in service.retiring.ports if target(port) in map(target, named)]
+    only_kept = set(map(target, kept)) - set(map(target, service.spec.endpoint.ports))
+    given["publish_rm"] = [[port] for port in named if target(port) not in only_kept]
+    return kept
 
 
 def _as_stored(network: str, spec: ServiceSpec) -> str:

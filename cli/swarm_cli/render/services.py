@@ -6,6 +6,7 @@ from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import autoscale_text, is_job, is_stopped, mode_text
+from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
 
 from swarm_cli.render.runs import next_run
@@ -36,7 +37,7 @@ def service_table(
             mode_name(service),
             replicas(service, progress.get(service.id)),
             short_image(service.spec.task.container.image),
-            ports_text(published(service)),
+            ports_text([*published(service), *lingering_ports(service)]),
         ]
         table.add(*row, *([Cell(_note(service, progress.get(service.id)), "yellow")] if with_notes else []), of=service)
     return table
@@ -96,4 +97,6 @@ def _note(service: Service, progress: ServiceProgress | None) -> str:
     waiting = progress.waiting_for if progress is not None else ""
     if not waiting and state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED):
         return service.update_status.message or "updating"
+    if not waiting and (ports := lingering_ports(service)):
+        return f"its deploy to succeed, which closes {ports_text(ports)}"
     return "; ".join(text for text in (" ".join(waiting.split()), next_run(service)) if text)

@@ -51,6 +51,7 @@ from swarm_manager.control.service_updates import (
     with_spec,
 )
 from swarm_manager.control.writes import write
+from swarm_manager.core.orchestrate.removals.deferred_removals import without_kept_ports
 from swarm_manager.core.orchestrate.slots.budget import charged
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.verdicts.progress import progress
@@ -116,6 +117,8 @@ class ServiceRpcs(PreparingServicer):
         """Give a service another spec or an earlier one, or pause, resume or promote its update."""
         if request.ignore_budget and request.command not in (request.COMMAND_RESUME, request.COMMAND_RESTART):
             raise BadRequestError("ignore_budget is for a resume or a restart only.")
+        if request.close_ports and request.command != request.COMMAND_CLOSE_PORTS:
+            raise BadRequestError("close_ports is for COMMAND_CLOSE_PORTS only.")
         prepared = await self._prepare(request)
         if prepared.are_images_pending:
             return UpdateServiceResponse(images_pending=True)
@@ -135,6 +138,8 @@ class ServiceRpcs(PreparingServicer):
                 changed = command(service, caller_name(), at)
                 if request.ignore_budget:
                     changed = past_budget(snapshot, changed, at)
+            elif request.command == request.COMMAND_CLOSE_PORTS:
+                changed = without_kept_ports(service, request.close_ports)
             elif request.rollback:
                 changed = rolled_back(service, request.rollback_to, at)
                 changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service, is_rollback=True))

@@ -31,7 +31,7 @@ from swarm_api.specs_pb2 import (
     UserSpec,
 )
 from swarm_api.text.enums import from_label
-from swarm_api.types_pb2 import Share, TaskState
+from swarm_api.types_pb2 import PortConfig, Share, TaskState
 
 S = TypeVar("S", bound=Message)
 T = TypeVar("T")
@@ -258,6 +258,10 @@ class Services(Collection[Service, ServiceSpec]):
         """Resume a paused update or rollback; with `ignore_budget`, also one that a disruption budget holds up."""
         return self._command(name, api.UpdateServiceRequest.COMMAND_RESUME, ignore_budget=ignore_budget)
 
+    def close_ports(self, name: str, ports: Sequence[PortConfig]) -> Service:
+        """Close at once these of the service's `retiring.ports`, which serve until their deploy has succeeded."""
+        return self._command(name, api.UpdateServiceRequest.COMMAND_CLOSE_PORTS, close_ports=ports)
+
     def promote(self, name: str) -> Service:
         """Update all tasks to the version of the service's canary."""
         return self._command(name, api.UpdateServiceRequest.COMMAND_PROMOTE)
@@ -278,11 +282,13 @@ class Services(Collection[Service, ServiceSpec]):
         grace_s: int | None = None,
         *,
         ignore_budget: bool = False,
+        close_ports: Sequence[PortConfig] = (),
     ) -> Service:
         request = api.UpdateServiceRequest(
             id=name,
             command=command,
             task_ids=task_ids,
+            close_ports=close_ports,
             ignore_budget=ignore_budget,
             stop_grace_period=_duration(grace_s),
             request_id=new_id(),

@@ -19,12 +19,19 @@ def reachable_tasks(tasks: Iterable[Task], nodes: Mapping[str, Node], *, with_st
     return sorted(chosen, key=lambda task: (task.service_annotations.name, task.slot, task.node_id))
 
 
+def lingering_ports(service: Service) -> list[PortConfig]:
+    """Return the published ports that a deploy has removed, and that serve until it has succeeded."""
+    present = {(port.published_port, port.protocol) for port in service.endpoint.ports}
+    return [port for port in service.retiring.ports if (port.published_port, port.protocol) not in present]
+
+
 def port_addresses(
     service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], slot: int = 0
 ) -> Iterator[PortAddress]:
     """Yield each ingress port once, on the node of the first task, and each host port for every task."""
     running = [task for task in reachable_tasks(tasks, nodes) if is_wanted(task) and slot in (0, task.slot)]
     ports = [port for port in service.endpoint.ports if port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS]
+    ports += lingering_ports(service)
     for task in running:
         if (node := nodes.get(task.node_id)) is not None:
             for port in (*ports, *task.status.host_ports):

@@ -5,7 +5,7 @@ A write is decided and checked as if it removed everything at once, so nothing t
 The planner does the rest (`retiring`).
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -77,6 +77,15 @@ def defer_removals(view: View, change_set: ChangeSet, deployed_stack: str, now: 
             write = _Write(view, after, written, starting, is_deploy=namespace == deployed_stack)
             found += _deferred(write, namespace, earlier, now)
     return found
+
+
+def without_kept_ports(service: Service, ports: Iterable[PortConfig]) -> Service:
+    """Return the service with these ports closed, as far as they only wait for their removal."""
+    closed, changed = set(map(port_key, ports)), copy_of(service)
+    for port in service.retiring.ports:
+        if port_key(port) in closed:
+            changed.retiring.ports.remove(port)
+    return changed
 
 
 def _namespace(service: Service) -> str:
@@ -238,7 +247,8 @@ def _kept(write: _Write, old: Service, with_routes: Retiring) -> Retiring:
 
 
 def _kept_ports(write: _Write, old: Service, new: Service) -> Iterator[PortConfig]:
-    ports = {port_key(port): port for port in old.retiring.ports}
+    written = next((service for service in write.written if service.id == old.id), old)  # a user may have closed some
+    ports = {port_key(port): port for port in written.retiring.ports}
     if write.starting:
         ports |= published_ports(old)
     present = [] if new.pending_delete else list(new.spec.endpoint.ports)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
@@ -61,10 +62,12 @@ def held_up_notes(view: View, failed: Service, is_visible: Callable[[Service], b
 
 
 def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
-    """Yield a sentence for each service that the failed deploy has reported as removed, and that still works."""
+    """Yield a sentence for each service or port that the failed deploy has reported as removed, and that still works."""
     for service in filter(is_visible, retiring_after(view, failed.id)):
         if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
             yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
+        elif ports := ", ".join(str(port.published_port) for port in lingering_ports(service)):
+            yield f"{name_of(service)} still publishes {ports}, until a deploy succeeds or --publish-rm closes that."
 
 
 def _what_serves(view: View, service: Service) -> str:
