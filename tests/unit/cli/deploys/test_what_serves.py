@@ -35,3 +35,10 @@ def test_a_removed_port_is_shown_until_it_is_closed(cluster, swarm, up):
     assert "no effect" not in closed.err
     assert not is_open()
     assert "8123" not in swarm("service", "ls").out
+
+
+def test_a_failure_names_what_did_change_and_promises_nothing(up):
+    up("app:1", "image: 'cache:1', command: [old]")
+    failed = up("app:bad", "image: 'cache:1', command: [new]")
+    assert "The deploy did change shop_other" in failed.err
+    assert "Still running: 1 task of the earlier version" in failed.err

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.service_tasks import lingering_ports
@@ -10,10 +10,15 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
+from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
+from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import awaits_proof, stack_of
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.update_states import ROLLING_BACK
@@ -62,7 +67,7 @@ def held_up_notes(view: View, failed: Service, is_visible: Callable[[Service], b
 
 
 def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
-    """Yield a sentence for each service or port that the failed deploy has reported as removed, and that still works."""
+    """Yield a sentence for each service or port that the failed deploy has removed, and that still works."""
     for service in filter(is_visible, retiring_after(view, failed.id)):
         if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
             yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
@@ -74,6 +79,10 @@ def _what_serves(view: View, service: Service) -> str:
     """Say how many tasks of which version work."""
     ready = list(filter(view.is_ready, view.tasks_of_service(service.id).values()))
     if not ready:
+        tasks = view.tasks_of_service(service.id).values()
+        unproven = (task for task in tasks if is_wanted(task) and view.is_known_to_run(task) and awaits_proof(task))
+        if count := sum(bool(open_ports(task.status.container.sockets)) for task in unproven):
+            return f"Running without all of the earlier ports: {_tasks(count)}."
         return "No task serves now."
     if service.HasField("restart_asked_at"):
         return f"Now serving: {_tasks(len(ready))}."
@@ -81,7 +90,30 @@ def _what_serves(view: View, service: Service) -> str:
     earlier = len(ready) - outdated if service.update_status.state in ROLLING_BACK else outdated
     counts = {"earlier": earlier, "new": len(ready) - earlier}
     parts = (f"{_tasks(count)} of the {age} version" for age, count in counts.items() if count)
-    return f"Now serving: {' and '.join(parts)}."
+    # The earlier version has never been tried with those, which may have another password or protocol.
+    verb = "Still running" if earlier and _changed_with(view, service) else "Now serving"
+    return f"{verb}: {' and '.join(parts)}."
+
+
+def changed_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
+    """Yield a sentence that names the services that the failed deploy did change."""
+    if names := sorted(map(name_of, filter(is_visible, _changed_with(view, failed)))):
+        yield f"The deploy did change {', '.join(names)}; roll the stack back if the others need the old one."
+
+
+def _changed_with(view: View, failed: Service) -> list[Service]:
+    """Return the other services of the stack that run a release which came after the last revision that worked."""
+    stack = view.named(STACK, stack_of(failed))
+    if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
+        return []
+    others = (other for other in members_of(view, SERVICE, name_of(stack)) if other.id != failed.id)
+    return [other for other in others if _runs_other_release(view, other, worked.version)]
+
+
+def _runs_other_release(view: View, service: Service, version: int) -> bool:
+    earlier = specs_until(service, version)
+    started = (task for task in view.tasks_of_service(service.id).values() if view.is_known_to_run(task))
+    return bool(earlier) and bool(releases_of_tasks(started) - {release_of(earlier[-1])})
 
 
 def _tasks(count: int) -> str:

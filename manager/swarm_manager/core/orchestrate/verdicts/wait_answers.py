@@ -12,6 +12,7 @@ from swarm_manager.core.orchestrate.verdicts.dead_ends import latest_failure
 from swarm_manager.core.orchestrate.verdicts.due_removals import has_removals_due
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.failure_notes import (
+    changed_notes,
     failure_notes,
     held_up_notes,
     overdue_notes,
@@ -77,4 +78,5 @@ def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: i
         report.notes.extend(held_up_notes(view, service, is_visible))
         report.notes.extend(overdue_notes(filter(is_wanted, view.tasks_of_service(service.id).values())))
     if report.verdict in FAILED_VERDICTS:
+        report.notes.extend(changed_notes(view, service, is_visible))
         report.notes.extend(pruned_notes(view, service, is_visible))
