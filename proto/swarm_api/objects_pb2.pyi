@@ -561,6 +561,7 @@ class Node(_message.Message):
     FORMER_SPEC_FIELD_NUMBER: _builtins.int
     FORCED_TASK_IDS_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
+    IS_SEARCHED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     """the role in its current certificate"""
@@ -572,6 +573,8 @@ class Node(_message.Message):
     """
     was_manager: _builtins.bool
     """It had the role of a manager before its present certificate, so it has known every secret of that time."""
+    is_searched: _builtins.bool
+    """it has answered whether it brings the data of lost nodes"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -630,12 +633,15 @@ class Node(_message.Message):
         former_spec: _specs_pb2.NodeSpec | None = ...,
         forced_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         reboot: Global___NodeReboot | None = ...,
+        is_searched: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "is_searched", b"is_searched", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "is_searched", b"is_searched", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_searched: _TypeAlias = _typing.Literal["is_searched"]  # noqa: Y015
+    _WhichOneofArgType__is_searched: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_searched) -> _WhichOneofReturnType__is_searched | None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
 

@@ -22,7 +22,7 @@ from swarm_api.volumes_pb2 import RestoreVolumeRequest
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.orchestrate.volumes import volume_moves
-from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Outcome
 from swarm_manager.core.state.objects import copy_of
@@ -140,6 +140,8 @@ class Manager:
             if host := world.host_of(node_id):
                 for volume in answered(world.snapshot, node_id, map(host.identify, sorted(names))):
                     world.put(volume)
+                if node := searched(world.snapshot, node_id):
+                    world.put(node)
 
     def _move(self, volume: Volume) -> None:
         """Stand in for the mover, whose transfers have their own tests: the files arrive at once."""

@@ -105,11 +105,8 @@ def test_replicas_that_died_unnoticed_do_not_count(run):
 def test_a_machine_that_joins_again_is_asked_for_its_copy_first(run):
     take(run, "replicate 3 0; node-rm n1")
     with patch.object(run.world, "leader_work", lambda: ()):  # the search for data is slower than the roll call
-        take(run, "join n1 +0")
-        for _ in range(100):
-            if "a node that has just joined" in reasons(run):
-                break
-            run.world.advance(1)
+        take(run, "join n1; wait 60")
+        assert "a node that has just joined (n1)" in reasons(run)
     run.recover()
     assert moves(run) == []
 

@@ -3,18 +3,20 @@
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 
 from swarm_api.kinds import CLUSTER, NODE, VOLUME
 from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.core.data.copies import BLOCKED, copy_on
-from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError
+from swarm_manager.leader.jobs import commit
 from swarm_manager.relay.mount_survey import data_on_node
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.interface import Store
+from swarm_manager.store.interface import Committed, Store
 
 INTERVAL_S = 1.0
 _BLOCKED_INTERVAL_S = 3.0  # someone may be putting the data back
@@ -67,10 +69,18 @@ class DataFinder:
         """A record that changed since the question conflicts with the answer, which may be out of date."""
         if node_id not in (view := self._store.snapshot).nodes:
             return
+        outcomes = []
         for volume in await identify(view, self._nodes, node_id, names):
             changes = ChangeSetBuilder()
             changes.update(volume)
-            await self._store.propose(changes.change_set, term)
+            outcomes.append(await self._store.propose(changes.change_set, term))
+        if all(isinstance(outcome, Committed) for outcome in outcomes):
+            await commit(self._store, term, partial(_note_searched, node_id))
+
+
+def _note_searched(node_id: str, view: View, changes: ChangeSetBuilder) -> None:
+    if (node := searched(view, node_id)) is not None:
+        changes.update(node)
 
 
 def _is_blocked(view: View, node_id: str, names: Collection[str]) -> bool:

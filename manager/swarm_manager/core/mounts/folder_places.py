@@ -324,7 +324,7 @@ class _FolderPlacer:
         view, name = self._view, name_of(member.service)
         for path in member.writes:
             is_left = any(has_left(view.nodes[node_id]) for node_id in recorded_nodes(view, path, name))
-            if (is_left or self._on_removed_nodes(name, path)) and self._having(path) & newcomers(view, view.clock_ns):
+            if (is_left or self._on_removed_nodes(name, path)) and self._having(path) & newcomers(view):
                 return True
         return False
 

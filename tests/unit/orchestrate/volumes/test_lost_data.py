@@ -13,7 +13,7 @@ from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.orchestrate.volumes.data_search import answered, questions
+from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
 from swarm_manager.core.state.objects import copy_of
 from swarm_worker.core import effects, events
 from swarm_worker.core.events import Container, Phase, Step
@@ -97,6 +97,7 @@ class Machines(SimulatedCluster):
             worker = self.workers[node_id]
             assert isinstance(worker, Worker)
             self.put(*answered(self.snapshot, node_id, map(worker.identify, names)))
+            self.put(*filter(None, [searched(self.snapshot, node_id)]))
         self.run(30)
 
     def up(self, source: str = "data", mode: str = "replicated") -> None:
@@ -202,10 +203,10 @@ def test_a_client_waits_until_a_new_node_has_been_asked(cluster: Machines) -> No
     cluster.up()
     cluster.remove_node("n1")
     cluster.add_node("n2")
-    cluster.run()
-    found = progress(cluster.snapshot, "s-db")
+    cluster.run(60)
+    found = progress(cluster.snapshot, "s-db", cluster.now_ns)
     assert found.verdict == found.VERDICT_WAITING
-    cluster.run(30)
+    cluster.put(searched(cluster.snapshot, "n2"))
     assert cluster.complaint()
 
 

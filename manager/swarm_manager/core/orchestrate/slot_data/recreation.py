@@ -34,7 +34,7 @@ from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volume_work import why_held
 from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.orchestrate.slots.roll_call import ask
-from swarm_manager.core.orchestrate.volumes.data_search import end_of_search_ns
+from swarm_manager.core.orchestrate.volumes.data_search import newcomers
 from swarm_manager.core.orchestrate.volumes.lost_copies import missed_since_ns, without_copy
 from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -66,9 +66,8 @@ def recreate_lost_replicas(txn: PlanningTransaction, service: Service, place: Pl
             replica.report(f"{outlook}, but could not now." if obstacle else f"{outlook}.", obstacle)
         elif obstacle:
             replica.report("Cannot start empty on another node yet.", obstacle)
-        elif txn.now_ns < (searched_ns := end_of_search_ns(txn)):
-            txn.wake(service.id, searched_ns)
-            replica.report("Starts empty on another node, unless a node that has just joined brings its data.")
+        elif unasked := ", ".join(sorted(map(txn.name_of_node, newcomers(txn)))):
+            replica.report(f"Starts empty elsewhere, unless a node that has just joined ({unasked}) has its data.")
         elif not _answer_roll_call(txn, _ready(txn, service), due_ns):
             replica.report("Starts empty on another node when the other replicas have confirmed that they run.")
         else:

@@ -39,7 +39,7 @@ def judge(
     census = take_census(view, service, max(now_ns, view.clock_ns), stable_ns)
     cause = next(cause for cause, applies in _TABLES[census.aim] if applies(census))
     if cause in _AWAITING_TASKS and census.lost_data():  # waiting does not bring them back
-        cause = Cause.DATA_SOUGHT if newcomers(view, census.now_ns) else Cause.DATA_LOST
+        cause = Cause.DATA_SOUGHT if newcomers(view) else Cause.DATA_LOST
     if since is not None:
         fate = fate_of(service, since)
         if ending := end_of_write(service, since, fate):

@@ -4,18 +4,16 @@ from bisect import bisect_left
 from collections.abc import Iterable
 
 from swarm_api.kinds import VOLUME, is_removed, name_of
-from swarm_api.objects_pb2 import Volume
+from swarm_api.objects_pb2 import Node, Volume
 from swarm_api.states import has_engine, is_folder, is_moving
-from swarm_api.types_pb2 import FoundData
+from swarm_api.types_pb2 import NODE_STATE_READY, NODE_STATE_UNKNOWN, FoundData
 
 from swarm_manager.core.data.copies import BLOCKED, Copy, checks_data, copy_on
 from swarm_manager.core.data.folders import is_tied
 from swarm_manager.core.orchestrate.volumes.found_data import note_found, strays
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS, ns
-
-_SEARCH_NS = 10 * SECOND_NS
+from swarm_manager.core.state.times import ns
 
 
 def questions(view: View) -> dict[str, set[str]]:
@@ -50,14 +48,27 @@ def answered(view: View, node_id: str, answers: Iterable[FoundData]) -> list[Vol
     return changed
 
 
-def newcomers(view: View, now_ns: int) -> set[str]:
-    """Return the nodes that have only just joined, and may not have been asked yet which data they bring."""
-    return {node.id for node in view.nodes.values() if now_ns - ns(node.meta.created_at) < _SEARCH_NS}
+def newcomers(view: View) -> set[str]:
+    """Return the nodes that may be a lost node's machine, and have yet to answer whether they bring its data."""
+    if not checks_data(view):
+        return set()
+    present = (node for node in view.nodes.values() if node.status.state in (NODE_STATE_UNKNOWN, NODE_STATE_READY))
+    unasked = [node for node in present if not node.is_searched]
+    found: set[str] = set()
+    for volume in view.volumes.values():
+        for _, since_ns, _ in strays(view, volume):
+            later = (node for node in unasked if ns(node.meta.created_at) > since_ns)
+            found.update(node.id for node in later if copy_on(volume, node.id) is None)
+    return found
 
 
-def end_of_search_ns(view: View) -> int:
-    """Return the time from which no node is a newcomer."""
-    return max((ns(node.meta.created_at) + _SEARCH_NS for node in view.nodes.values()), default=0)
+def searched(view: View, node_id: str) -> Node | None:
+    """Return the node as it is stored once its answers are; None if nothing waits for them."""
+    if node_id not in newcomers(view):
+        return None
+    node = copy_of(view.nodes[node_id])
+    node.is_searched = True
+    return node
 
 
 def _is_at_rest(volume: Volume) -> bool:
