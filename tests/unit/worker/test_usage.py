@@ -58,6 +58,7 @@ def machine(folder: Path, version: int) -> UsageReader:
         inside = "\n".join(f"{i + 1}:{name}:/docker/c-t1" for i, name in enumerate(controllers)) + "\n0::/\n"
     else:
         mounts, inside = [f"42 32 0:42 / {groups} rw - cgroup2 cgroup2 rw"], "0::/docker/c-t1/init.scope\n"
+    mounts.append("50 32 0:50 / /mnt rw - tmpfs  rw")  # without a source
     write(groups, V1_FILES if version == 1 else V2_FILES)
     processes = {"self/ns/net": "", "1/ns/net": "", "1/net/dev": NET_DEV, "1/cgroup": inside}
     write(folder / "proc", processes | {"self/mountinfo": "\n".join(mounts)})

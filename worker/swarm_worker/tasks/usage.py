@@ -115,7 +115,7 @@ def _mounts(mountinfo: str) -> Iterator[tuple[str, tuple[str, str]]]:
     for line in mountinfo.splitlines():
         before, _, after = line.partition(" - ")
         root, mount = before.split()[3:5]
-        kind, _, options = after.split()[:3]
+        kind, _, options = after.split(" ")[:3]  # the source may be empty
         if kind == "cgroup2":
             yield "", (mount, root)
         elif kind == "cgroup":
