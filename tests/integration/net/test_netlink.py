@@ -11,6 +11,7 @@ from swarm_worker.libc import checked, libc
 from swarm_worker.net.kernel import sockets
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.host import interface_addresses, tcp_listeners
+from swarm_worker.node.socket_reader import namespace_listeners
 
 pytestmark = pytest.mark.integration
 _CLONE_NEWNET = 0x40000000
@@ -55,3 +56,13 @@ def test_listeners_are_those_in_proc(tmp_path: Path) -> None:
             (tmp_path / name).write_text(Path("/proc/thread-self/net", name).read_text())
         assert tcp_listeners() == tcp_listeners(tmp_path) == ["127.0.0.1:8080", "[::]:443"]
         assert sockets.listening(except_uid=1234) == [("127.0.0.1", 8080)]
+
+
+@pytest.mark.parametrize(("address", "host"), [("192.0.2.1/24", "::1"), ("fe80::1/64", "::1"), ("fd00::1/64", "::")])
+def test_a_listener_that_refuses_ipv4_counts_only_with_an_ipv6_address(address: str, host: str) -> None:
+    ip(f"address add {address} dev br0")
+    with (
+        socket.create_server(("::", 8000), family=socket.AF_INET6),
+        socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
+    ):
+        assert namespace_listeners() == [(host, 8000), ("::", 8001)]

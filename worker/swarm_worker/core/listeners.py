@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import ImagePort
@@ -22,6 +23,19 @@ class Listener(NamedTuple):
 def is_loopback(host: str) -> bool:
     """Say whether only the task itself reaches this address."""
     return host == "::1" or host.startswith("127.")
+
+
+def effective_listeners(
+    listeners: list[Listener], ipv6_only_ports: Collection[int], own_addresses: Iterable[str]
+) -> list[Listener]:
+    """Return the listeners with the addresses at which they really accept.
+
+    Example: `uvicorn --host ::` refuses IPv4. In a task without an IPv6 address, it accepts only at `::1`.
+    """
+    addresses = (ip_address(address) for address in own_addresses if ":" in address)
+    if any(not (address.is_loopback or address.is_link_local) for address in addresses):
+        return listeners
+    return [Listener("::1" if host == "::" and port in ipv6_only_ports else host, port) for host, port in listeners]
 
 
 def image_port(known: ImagePort, exposed: Iterable[int], listeners: Iterable[Listener], steady_s: float) -> ImagePort:

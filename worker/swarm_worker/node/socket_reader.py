@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from swarm_api.addresses import split_address
 
-from swarm_worker.core.listeners import ALL_ADDRESSES, Listener, is_loopback
+from swarm_worker.core.listeners import ALL_ADDRESSES, Listener, effective_listeners, is_loopback
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.kernel import conntrack, sockets
 from swarm_worker.net.kernel.host import TcpOpens, tcp_listeners, tcp_opens, udp_listeners
@@ -37,7 +37,7 @@ class Reading(NamedTuple):
 
 def namespace_listeners() -> list[Listener]:
     """Return the listeners in the calling thread's network namespace, the lowest port first."""
-    return _listeners(map(split_address, tcp_listeners()))
+    return _tcp_listeners(map(split_address, tcp_listeners()))
 
 
 class SocketReader:
@@ -75,7 +75,7 @@ class SocketReader:
             is_own = {inode: inode in inodes or self._is_own.get(inode, False) for inode in found}
             self._are_owners_sure = is_own == self._is_own  # a socket may pass to a child while the processes are read
             self._is_own = is_own
-        return _listeners(address for inode, address in found.items() if self._is_own[inode])
+        return _tcp_listeners(address for inode, address in found.items() if self._is_own[inode])
 
     def _search(self, ports: set[int], opens: TcpOpens, foreign_hosts: set[str]) -> None:
         has_other_clients = opens.accepted - self._opens.accepted > opens.begun - self._opens.begun
@@ -109,6 +109,16 @@ def _foreign_hosts(listeners: Iterable[Listener]) -> set[str]:
 
 def _is_other(host: str, own_addresses: set[str]) -> bool:
     return host not in own_addresses and not is_loopback(host)
+
+
+def _tcp_listeners(addresses: Iterable[tuple[str, int]]) -> list[Listener]:
+    listeners = _listeners(addresses)
+    ipv4_ports = {port for host, port in listeners if ":" not in host and not is_loopback(host)}
+    doubtful_ports = {port for host, port in listeners if host == "::"} - ipv4_ports
+    with suppress(OSError):  # the kernel lacks the module
+        if doubtful_ports and (ipv6_only_ports := doubtful_ports & sockets.ipv6_only_ports()):
+            return effective_listeners(listeners, ipv6_only_ports, sockets.own_addresses())
+    return listeners
 
 
 def _listeners(addresses: Iterable[tuple[str, int]]) -> list[Listener]:

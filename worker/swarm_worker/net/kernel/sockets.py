@@ -18,6 +18,7 @@ _REQUEST = struct.Struct("=BBxxI48x")  # of struct inet_diag_req_v2: family, pro
 _ANSWER = struct.Struct("=4x2s2x16s16s16xI4xII")  # of struct inet_diag_msg: the fields of `_Socket`
 _LISTENING = 1 << 10  # TCPF_LISTEN
 _CONNECTED = 0b1011_0111_0010  # ESTABLISHED, and the states of closing
+_IPV6_ONLY = 11  # INET_DIAG_SKV6ONLY
 _ADDRESS_BYTES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 _GET_ADDRESSES, _ADDRESS_HEADER_BYTES, _IFA_ADDRESS, _IFA_LOCAL = 22, 8, 1, 2  # see rtnetlink(7)
 
@@ -47,6 +48,17 @@ def listening(except_uid: int | None = None) -> list[tuple[str, int]]:
 def listening_by_inode() -> dict[int, tuple[str, int]]:
     """Return the same by the number that /proc/PID/fd shows."""
     return {found.inode: (_text(found.address), found.port) for found in _sockets(_LISTENING)}
+
+
+def ipv6_only_ports() -> set[int]:
+    """Return the ports whose listener on `::` refuses IPv4."""
+    ports = set()
+    with RawNetlink(_NETLINK_SOCK_DIAG) as kernel:
+        for entry in kernel.dump(_BY_FAMILY, _REQUEST.pack(socket.AF_INET6, socket.IPPROTO_TCP, _LISTENING)):
+            port, address, *_ = _ANSWER.unpack_from(entry)
+            if not any(address) and any(attributes(entry, _ANSWER.size).get(_IPV6_ONLY, b"")):
+                ports.add(int.from_bytes(port))
+    return ports
 
 
 def queue_lengths() -> dict[int, int]:
