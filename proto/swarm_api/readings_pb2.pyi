@@ -223,6 +223,7 @@ class UsagePoints(_message.Message):
     REQUESTS_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
     RESPONSE_MS_FIELD_NUMBER: _builtins.int
+    ARRIVALS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def millicpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """thousandths of a processor, on average since the point before"""
@@ -243,6 +244,10 @@ class UsagePoints(_message.Message):
     def response_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """the sum of their response times, estimated from a sliding average"""
 
+    @_builtins.property
+    def arrivals(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """requests that began, answered or not; only from nodes to managers, since 0.6"""
+
     def __init__(
         self,
         *,
@@ -251,10 +256,11 @@ class UsagePoints(_message.Message):
         requests: _abc.Iterable[_builtins.int] | None = ...,
         errors: _abc.Iterable[_builtins.int] | None = ...,
         response_ms: _abc.Iterable[_builtins.int] | None = ...,
+        arrivals: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "memory_bytes", b"memory_bytes", "millicpus", b"millicpus", "requests", b"requests", "response_ms", b"response_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrivals", b"arrivals", "errors", b"errors", "memory_bytes", b"memory_bytes", "millicpus", b"millicpus", "requests", b"requests", "response_ms", b"response_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

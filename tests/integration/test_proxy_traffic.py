@@ -124,10 +124,17 @@ async def test_reloads_lose_no_line_and_no_count(proxy: Proxy) -> None:
 
     assert [line async for line in proxy.logged()] == ["shop/first 200", "shop/broken 503", "shop/slow 200"]
     assert [line async for line in proxy.logged(tail=1)] == ["shop/slow 200"]
-    assert await proxy.traffic.take_points({"shop"}) == {"shop": (3, 1, 0)}
-    assert await proxy.traffic.take_points({"shop"}) == {"shop": (0, 0, 0)}
+    assert await proxy.traffic.take_points({"shop"}) == {"shop": (3, 1, 0, 3)}
+    assert await proxy.traffic.take_points({"shop"}) == {"shop": (0, 0, 0, 0)}
     requests, _ = RouteCollector(proxy.traffic.counters, lambda: {"shop": RouteAssignment()}).collect()
     assert {sample.labels["code"]: sample.value for sample in requests.samples if sample.value} == {"2xx": 2, "5xx": 1}
+
+
+async def test_a_request_counts_as_arrived_before_it_is_answered(proxy: Proxy) -> None:
+    async with proxy.unfinished("shop", "/slow"):
+        point = (await proxy.traffic.take_points({"shop"}))["shop"]
+        assert (point.arrivals, point.requests) == (1, 0)
+    assert (await proxy.traffic.take_points({"shop"}))["shop"].arrivals == 0
 
 
 async def test_a_follower_moves_to_the_new_process_and_lets_the_old_one_end(proxy: Proxy) -> None:

@@ -9,8 +9,9 @@ import structlog
 from swarm_api.defaults import LOAD_PERIOD_S, USAGE_POINTS, USAGE_STEP_S
 from swarm_api.node_readings_pb2 import FollowReadingsRequest, ReadingsPart
 from swarm_api.readings_pb2 import NodeLoad
-from swarm_api.usage_points import Point, RequestPoint
+from swarm_api.usage_points import Point
 
+from swarm_worker.core.proxy.counters import RoutePoint
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.usage_history import UsageHistory
 from swarm_worker.node.meters import MachineMeter, TaskMeter
@@ -27,7 +28,7 @@ class NodeReadings:
         records: Callable[[], Sequence[TaskRecord]],
         engine_folder: Callable[[], str],
         proc: Path = Path("/proc"),
-        take_requests: Callable[[], Awaitable[Mapping[str, RequestPoint]]] | None = None,
+        take_requests: Callable[[], Awaitable[Mapping[str, RoutePoint]]] | None = None,
     ) -> None:
         self._take_requests = take_requests
         self._node_id = node_id
@@ -37,7 +38,7 @@ class NodeReadings:
         # This clock never jumps, and yet all nodes whose clocks were right take their steps together.
         self._clock_offset_s = time.time() - time.monotonic()
         self._history = UsageHistory(self._step() - 1)
-        self._requests = UsageHistory(self._history.last_step, RequestPoint._fields)
+        self._requests = UsageHistory(self._history.last_step, RoutePoint._fields)
         self._recorded = asyncio.Condition()
         self.load: NodeLoad | None = None
 

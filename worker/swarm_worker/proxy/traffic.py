@@ -14,10 +14,8 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_api.usage_points import RequestPoint
-
 from swarm_worker.core.proxy.access_log import RING_BYTES, SHOW_LOG, latest_lines
-from swarm_worker.core.proxy.counters import SHOW_BACKENDS, Counts, RouteCounters, parse_counts
+from swarm_worker.core.proxy.counters import SHOW_BACKENDS, Counts, RouteCounters, RoutePoint, parse_counts
 
 MAX_FOLLOWERS = 32  # each has a connection to the admin socket, which the worker needs too
 NO_TIMEOUT = "set timeout cli 20d"
@@ -102,7 +100,7 @@ class Traffic:
                 with contextlib.suppress(*_LOST):
                     await self._connect()
 
-    async def take_points(self, routes: Container[str]) -> dict[str, RequestPoint]:
+    async def take_points(self, routes: Container[str]) -> dict[str, RoutePoint]:
         """Bring the counters up to date, and return their growth since the last call."""
         async with self._turn:
             for process in self._processes:

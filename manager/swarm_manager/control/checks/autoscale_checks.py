@@ -17,7 +17,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.access.changes import state_after
-from swarm_manager.core.autoscale.obstacles import why_fixed
+from swarm_manager.core.autoscale.obstacles import cores_below_target, why_fixed
 from swarm_manager.core.autoscale.rules import SHRINK_AFTER_S
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count, within_range
 from swarm_manager.core.state.objects import copy_of
@@ -72,6 +72,12 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
             reply.warnings.append(f"Service {name_of(service)} is not autoscaled for now, because {reason}.")
         elif not isinstance(reply, DeployStackResponse):
             reply.warnings.extend(_about_scale(before.spec, service.spec))
+        if cores := cores_below_target(view, service):
+            reply.warnings.append(
+                f"Service {name_of(service)} will never grow by its CPU target of "
+                f"{service.spec.autoscale.nano_cpus / 1e9:g} cores, because the largest node has {cores:g}; give the "
+                "target in cores, such as 0.7 for 70 % of one."
+            )
 
 
 def _is_scale(before: ServiceSpec, after: ServiceSpec) -> bool:

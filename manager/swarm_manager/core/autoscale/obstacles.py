@@ -7,6 +7,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import describe_data, is_local
 
+from swarm_manager.core.autoscale.rules import TOLERANCE
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, folder_copies_by_age, records_of
 from swarm_manager.core.data.folders import holds_slots
@@ -24,6 +25,12 @@ def why_fixed(view: View, service: Service) -> str:
     if has_sidecars or shared_service(service.spec.task):
         return "it shares its network with another service, whose tasks are in pairs with its own"
     return ""
+
+
+def cores_below_target(view: View, service: Service) -> float | None:
+    """Return the cores of the largest node, if not even they would make the service grow."""
+    most = max((node.description.resources.nano_cpus for node in view.nodes.values()), default=0)
+    return most / 1e9 if 0 < most <= service.spec.autoscale.nano_cpus * (1 + TOLERANCE) else None
 
 
 def _local_data(view: View, service: Service) -> Iterator[str]:

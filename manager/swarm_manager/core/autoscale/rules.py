@@ -17,6 +17,7 @@ from swarm_api.specs_pb2 import Autoscale
 PERIOD_S = 15.0
 SHRINK_AFTER_S = 300.0
 TOLERANCE = 0.1
+_BUSY_AFTER_SHRINKING = 0.8  # of the target, at most: otherwise chance alone soon adds the replica again
 _GROWTH_FACTOR, _GROWTH_TASKS = 2, 4  # a step may be the larger of the two
 _LONGEST_GAP_S = 4 * PERIOD_S
 
@@ -72,14 +73,14 @@ def decide(settings: Autoscale, replicas: int, metrics: Sequence[Metric], memory
 
 
 def _asked_for(metric: Metric, replicas: int) -> int:
-    """Replicas without a reading count as idle for growing, and as on target for shrinking."""
+    """Replicas without a reading count as idle for growing, and as needed for shrinking."""
     busy = round(min(metric.total / metric.target, 2.0**32), 6)  # in floats, 0.3 / 0.1 is not 3
     if busy > replicas * (1 + TOLERANCE):
         return math.ceil(busy)
-    at_most_busy = busy + max(replicas - metric.measured, 0)
-    if at_most_busy < replicas * (1 - TOLERANCE) and not metric.has_failed:
-        return math.ceil(at_most_busy)
-    return replicas
+    if metric.has_failed:
+        return replicas
+    unmeasured = max(replicas - metric.measured, 0)
+    return min(replicas, math.ceil(round(busy / _BUSY_AFTER_SHRINKING, 6)) + unmeasured)
 
 
 def _cause(metric: Metric) -> str:

@@ -5,15 +5,17 @@ import json
 import pytest
 from swarm_api.client.client import Client
 from swarm_api.control_pb2 import PreviewServiceChangeRequest
-from swarm_api.types_pb2 import TASK_STATE_FAILED
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
 from swarm_manager.core.autoscale.rules import Memory
 from swarm_manager.core.events.services import events_of_service
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.status import merge_reports
 from swarm_manager.http.docker.translate.fields import Fields
 from swarm_manager.http.docker.translate.service_spec import SERVICE_SPEC, read_service_spec
 from swarm_manager.http.docker.translate.tables import show
 
 from tests.unit.cli.autoscaling.load import Load
+from tests.unit.core.simulated import report
 from tests.unit.served_cluster import on_loop
 
 pytestmark = pytest.mark.usefixtures("patient_client")
@@ -103,6 +105,51 @@ def test_requests_of_all_nodes_count(up, load):
     assert load.replicas == 4
 
 
+def test_arrivals_count_where_a_node_reports_them(up, load):
+    up(autoscale={"max": 10, "requests": 10}, **{"x-routes": ["shop.test"]})
+    load.requests, load.arrivals = 5, {"n2": 40}
+    load.last(30)
+    assert load.replicas == 5
+
+
+def report_ports(cluster, *ports):
+    for task in cluster.running("shop_web"):
+        news = report(task.id, TASK_STATE_RUNNING)
+        news.status.container.sockets.decide = True
+        news.status.container.sockets.ports.extend(ports)
+        cluster.core.commit(merge_reports(cluster.snapshot, task.node_id, [news], cluster.core.now))
+
+
+@pytest.mark.parametrize(("ports", "counts_after_s"), [([80], 30), ([], 120)])
+def test_the_cpu_of_a_server_counts_once_it_listens_or_has_had_its_time(cluster, up, load, ports, counts_after_s):
+    up(**{"x-routes": ["shop.test"]})
+    load.last(15)
+    report_ports(cluster)
+    load.cores = 2.0
+    load.last(90)
+    report_ports(cluster, *ports)
+    load.last(15)
+    assert load.replicas == 2
+    load.last(counts_after_s)
+    assert load.replicas == 4
+
+
+def test_the_cpu_of_a_worker_without_ports_counts(cluster, up, load):
+    up()
+    load.last(15)
+    report_ports(cluster)
+    load.cores = 2.0
+    load.last(30)
+    assert load.replicas == 4
+
+
+@pytest.mark.parametrize(("cpu", "warns"), [(70, True), (0.7, False)])
+def test_a_cpu_target_beyond_every_node_gets_a_warning(up, load, cpu, warns):
+    done = up(autoscale={"max": 5, "cpu": cpu})
+    assert done.code == 0
+    assert ("will never grow" in done.err) == warns
+
+
 def test_a_silent_node_and_a_new_leader_shrink_nothing(grown):
     grown.cores, grown.silent = 0.0, {"n2"}
     grown.last(400)
@@ -176,7 +223,7 @@ def test_a_scale_says_what_will_happen(swarm, grown, command):
     refused = swarm("service", *(word.format(11) for word in command))
     assert "--autoscale-max 11 shop_web" in refused.err
     grown.last(45)
-    assert grown.replicas == 6
+    assert grown.replicas == 8  # the load is that of 6, and 7 would be over 80 % busy
 
 
 def test_dockers_clients_change_only_the_count_that_they_name(cluster, grown):
