@@ -820,7 +820,7 @@ class ContainerStatus(_message.Message):
     exited: _builtins.bool
     """its process is gone or ends with its machine; the task counts as running until the engine says how it ended"""
     usual_first_check_ms: _builtins.int
-    """Its health is checked early (`Task.ends_outage`). Otherwise the first check would have come so long after its start."""
+    """Its health is checked early. Otherwise the first check would have come so long after its start."""
     @_builtins.property
     def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
         """those that are kept if they get data"""
@@ -1163,6 +1163,7 @@ class Task(_message.Message):
     FALLS_BACK_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     ENDS_OUTAGE_FIELD_NUMBER: _builtins.int
+    PROVEN_MOUNTS_FIELD_NUMBER: _builtins.int
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     FOLDERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -1257,6 +1258,10 @@ class Task(_message.Message):
         """unset: its slot keeps this task's release even if the update fails"""
 
     @_builtins.property
+    def proven_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths in its container with data on which a task of its slot was proven, from cluster version 0.6 on."""
+
+    @_builtins.property
     def judged_binds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those of `ContainerStatus.written_binds` that the leader has acted on"""
 
@@ -1304,12 +1309,13 @@ class Task(_message.Message):
         falls_back: _builtins.bool = ...,
         hostname: _builtins.str = ...,
         ends_outage: _builtins.bool = ...,
+        proven_mounts: _abc.Iterable[_builtins.str] | None = ...,
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
         folders: Global___FolderOrders | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,7 @@ that work, and may take it for all.  What counts as local data is in docs/use/vo
 from swarm_api.objects_pb2 import ContainerStatus, Task
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.written_data import is_local
+from swarm_api.types_pb2 import Mount
 
 
 def works_on_local_data(task: Task, container: ContainerStatus) -> bool:
@@ -19,3 +20,13 @@ def works_on_local_data(task: Task, container: ContainerStatus) -> bool:
     folders = [mount for mount in writable if data_folder(mount) and not mount.bind_any_node]
     has_claimed_folder = any(data.name.startswith("/") for data in task.data)
     return any(has_claimed_folder or canonical(mount.target) in container.written_binds for mount in folders)
+
+
+def may_get_data(mount: Mount) -> bool:
+    """Say whether a program may set up its data in the mount, on this node or on a file server."""
+    return not mount.read_only and (mount.type == Mount.TYPE_VOLUME or bool(data_folder(mount)))
+
+
+def proven_mounts(task: Task) -> set[str]:
+    """Return `Task.proven_mounts`, unless the task was placed where it starts with empty data after all."""
+    return set() if any(data.is_new for data in task.data) else set(task.proven_mounts)

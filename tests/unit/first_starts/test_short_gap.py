@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.naming import USUAL_FIRST_CHECK_LABEL
-from swarm_api.objects_pb2 import UpdateStatus
+from swarm_api.objects_pb2 import Task, UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, Mount
 from swarm_manager.core.state.status import merge_reports
@@ -72,12 +72,15 @@ def test_the_old_task_waits_only_for_the_other_nodes(ends_outage: bool, delay_s:
     [
         (TEST | {"Interval": 10 * SECOND}, {}, 10, 10),
         ({}, TEST, 30, 30),
+        ({"StartInterval": SECOND // 2}, TEST, 30, 30),
         (TEST, {"Interval": 60 * SECOND, "StartPeriod": 0}, 60, 60),
         ({}, TEST | {"StartPeriod": 90 * SECOND}, 0, 5),
     ],
 )
 def test_early_checks_keep_the_time_to_fail(own: dict, of_image: dict, start_period_s: int, usual_s: int) -> None:
-    body = with_early_checks({"Labels": {}, "Healthcheck": own}, {"Healthcheck": of_image}, (1, 44))
+    body = with_early_checks(
+        {"Labels": {}, "Healthcheck": own}, Task(ends_outage=True), {"Healthcheck": of_image}, (1, 44)
+    )
     created = parse.container({"Id": "c", "State": {"Status": "created"}, "Config": body})
     assert body["Healthcheck"]["StartInterval"] < SECOND
     assert body["Healthcheck"].get("StartPeriod", 0) == start_period_s * SECOND
@@ -89,13 +92,14 @@ def test_early_checks_keep_the_time_to_fail(own: dict, of_image: dict, start_per
     [
         ({}, {}, (1, 44)),
         ({"Test": ["NONE"]}, TEST, (1, 44)),
-        ({"StartInterval": 1}, TEST, (1, 44)),
+        ({"StartInterval": 1, "StartPeriod": SECOND}, TEST, (1, 44)),
+        ({"Interval": SECOND}, TEST, (1, 44)),
         (TEST, {}, (1, 43)),
     ],
 )
 def test_other_checks_stay_as_they_are(own: dict, of_image: dict, version: tuple[int, int]) -> None:
     body = {"Labels": {}, "Healthcheck": own}
-    assert with_early_checks(body, {"Healthcheck": of_image}, version) == body
+    assert with_early_checks(body, Task(), {"Healthcheck": of_image}, version) == body
 
 
 @pytest.mark.parametrize("text", ["soon", "-1", "9" * 30])

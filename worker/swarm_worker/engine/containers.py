@@ -215,9 +215,9 @@ class DockerRuntime:
         if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 body["Entrypoint"] = client.inspect_image(body["Image"])["Config"].get("Entrypoint")
-        if order.task.ends_outage:
-            with self._api.call(SHORT_TIMEOUT_S) as client:
-                body = with_early_checks(body, client.inspect_image(body["Image"])["Config"] or {}, version)
+        with contextlib.suppress(NotFoundError, RefusedError), self._api.call(SHORT_TIMEOUT_S) as client:
+            image_config = client.inspect_image(body["Image"]).get("Config") or {}  # creating reports a bad image
+            body = with_early_checks(body, order.task, image_config, version)
         return body
 
     def _partner(self, task: Task) -> str:

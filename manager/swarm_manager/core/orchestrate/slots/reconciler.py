@@ -16,6 +16,7 @@ from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_ov
 from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
 from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
+from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
 from swarm_manager.core.orchestrate.slots.parted_tasks import networks_to_join, own_networks
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, side_of, stable_side
@@ -23,7 +24,7 @@ from swarm_manager.core.orchestrate.specs.task_template import or_superseded, ou
 from swarm_manager.core.orchestrate.volumes.data_waits import awaits_writer
 from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
@@ -121,10 +122,10 @@ class ServiceReconciler:
 
     @cached_property
     def first_proof_ns(self) -> int | None:
-        """Since when a running task of the present spec has been proven; None if there is none."""
+        """Since when a running task of the present spec has been proven and monitored; None if there is none."""
         tasks = (task for slot in self.slots.values() for task in slot.wanted())
         working = (task for task in tasks if self.is_running(task) and not self.is_outdated(task))
-        return min(map(proven_since_ns, working), default=None)
+        return min(map(monitored_since_ns, working), default=None)
 
     @cached_property
     def anonymous_volumes(self) -> dict[SlotKey, dict[str, Volume]]:
@@ -225,6 +226,9 @@ class ServiceReconciler:
         if volumes := self.anonymous_volumes.get(slot.key):
             inherit(task, volumes.values())
         inherit_folders(txn, task)
+        earlier = replaces or max(slot.tasks.values(), key=lambda other: (created_ns(other), other.id), default=None)
+        if earlier is not None and cluster_version(txn.cluster) >= Release(0, 6):
+            task.proven_mounts.extend(mounts_proven_by(earlier, task))
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration
