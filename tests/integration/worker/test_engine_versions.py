@@ -11,7 +11,7 @@ from swarm_api.files.machine_files import ROOT_VARIABLE
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import Mount
-from swarm_worker.core.events import Phase
+from swarm_worker.core.events import Health, Phase
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
@@ -22,6 +22,7 @@ from swarm_worker.tasks.runtime import CreateOrder, RefusedError, UnavailableErr
 
 from testbed.cluster import Testbed
 from testbed.host import Host
+from testbed.process import wait_until
 from tests.engines import EACH_OTHER, fetched
 
 IMAGE = "busybox:local"
@@ -203,3 +204,20 @@ def test_a_volume_is_mounted_inside_a_read_only_one(
     container = runtime.start(runtime.create(order_for(task)).id)
     assert host.run(["docker", "exec", container.id, "ls", "/all/a/b"]).stdout == "file\n"
     runtime.remove(container.id)
+
+
+def test_a_health_check_passes_before_its_first_interval(
+    host: Host, networks: DockerNetworks, runtime: DockerRuntime
+) -> None:
+    if int(host.engine.request("GET", "/version")["Version"].partition(".")[0]) < 25:
+        pytest.skip("the engine has no start interval")
+    task = joined(networks, "early")
+    check = task.spec.container.healthcheck
+    check.test.extend(["CMD-SHELL", "test -e /asked || { touch /asked; exit 1; }"])
+    check.interval.FromSeconds(3600)
+    check.retries = 1
+    made = runtime.create(order_for(task))
+    runtime.start(made.id)
+    wait_until(lambda: runtime.inspect(made.id).health is not Health.STARTING, "a result of the check", 60)
+    assert runtime.inspect(made.id).health is Health.HEALTHY
+    leave(networks, runtime, task, made.id)

@@ -69,7 +69,7 @@ def changes_in_a_day(level, noise, seed):
 
 @pytest.mark.parametrize("level", [2.0, 2.9, 3.8, 4.0, 4.3, 7.5, 20.0, 50.0])
 def test_a_day_of_steady_noisy_load_has_at_most_two_changes(level):
-    assert changes_in_a_day(level, noise=0.1, seed=1) <= 2
+    assert changes_in_a_day(level, noise=0.3, seed=1) <= 2
 
 
 @pytest.mark.parametrize("rate", [7.6, 11.5])
