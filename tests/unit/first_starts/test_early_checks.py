@@ -61,7 +61,7 @@ def test_an_update_is_checked_early_on_the_same_data(volume: str, expected: bool
     assert [is_early(task) for task in cluster.running("db")] == [expected] * 2
 
 
-def test_a_task_that_never_worked_passes_on_only_what_it_was_told() -> None:
+def test_a_task_that_never_worked_passes_on_only_what_it_inherited() -> None:
     old, new = task_with(VOLUME), task_with(VOLUME)
     assert mounts_proven_by(old, new) == []
     old.proven_mounts.append("/data")

@@ -14,7 +14,7 @@ def mounts_proven_by(old: Task, new: Task) -> list[str]:
     """Return the paths at which the new task finds data that need no setting up.
 
     The old task was proven on the same data, or with an anonymous volume that it left empty. If it never was proven,
-    it passes on what it was told, so a crash loop loses nothing.
+    it passes on what it inherited, so a crash loop loses nothing.
     """
     old_sources, new_sources = _sources(old), _sources(new)
     if was_proven(old):
