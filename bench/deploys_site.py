@@ -57,9 +57,9 @@ class Site:
         route = f"http://{self._stack}.test"
         return {"route": route, "published port": f"{route}:{self._port}"} if self._is_ours else {}
 
-    def open(self) -> None:
-        """Deploy the first release, and wait until it answers in every way."""
-        done = self.deploy(plain_site.good_release(FIRST_RELEASE))
+    def open(self, keys: Release | None = None) -> None:
+        """Deploy the first release with these further keys, and wait until it answers in every way."""
+        done = self.deploy(plain_site.good_release(FIRST_RELEASE) | (keys or {}))
         if done.returncode:
             raise BenchError(f"{self.side.name} did not deploy {self._stack}: {done.stderr}")
         self.wait_for(FIRST_RELEASE)
