@@ -104,6 +104,8 @@ from swarm_manager.raft.storage.measured_disk import MeasuredDisk
 from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.file_previews import FilePreviewer
+from swarm_manager.relay.followed_images import FollowedImages
+from swarm_manager.relay.image_facts import ImageFacts
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_drain import LogDrainRpcs
@@ -299,7 +301,10 @@ class Manager:
 
     def _make_door(self, rules: Mapping[str, Rule], again: Recheck) -> Door:
         pin_images = PinImages(self._store, self._tunnels, self._sessions.is_connected)
-        steps: list[Step] = [MountSurveyor(self._tunnels), pin_images, FilePreviewer(self._tunnels)]
+        images = FollowedImages(
+            pin_images, partial(ImageFacts, self._store, self._tunnels, self._sessions.is_connected)
+        )
+        steps: list[Step] = [MountSurveyor(self._tunnels), images, FilePreviewer(self._tunnels)]
         servicers = {
             "Control": ControlRpcs(self._store, steps, partial(own_file_warnings, self._tunnels)),
             "Containers": ContainerRpcs(

@@ -18,6 +18,7 @@ from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import backup_pb2 as _backup_pb2
+from swarm_api import follow_state_pb2 as _follow_state_pb2
 from swarm_api import objects_pb2 as _objects_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import stack_follows_pb2 as _stack_follows_pb2
@@ -3875,6 +3876,7 @@ class DeployStackRequest(_message.Message):
     OVERWRITE_FILES_FIELD_NUMBER: _builtins.int
     CAN_UPLOAD_FIELD_NUMBER: _builtins.int
     IS_BEFORE_0_5_FIELD_NUMBER: _builtins.int
+    MISSING_INPUTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3964,6 +3966,10 @@ class DeployStackRequest(_message.Message):
     def overwrite_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Paths in containers at which the project's files replace what the cluster has. "*": all that are named as not applied."""
 
+    @_builtins.property
+    def missing_inputs(self) -> _follow_state_pb2.MissingInputs:
+        """counts only in the deploy of a followed commit"""
+
     def __init__(
         self,
         *,
@@ -3996,10 +4002,11 @@ class DeployStackRequest(_message.Message):
         overwrite_files: _abc.Iterable[_builtins.str] | None = ...,
         can_upload: _builtins.bool | None = ...,
         is_before_0_5: _builtins.bool | None = ...,
+        missing_inputs: _follow_state_pb2.MissingInputs | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

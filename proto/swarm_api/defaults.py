@@ -73,6 +73,7 @@ BUILD_CACHE_BYTES = 10 * 2**30  # that a node keeps after a build
 BUILD_DISK_RESERVE_BYTES = 512 * 2**20  # a build is stopped when less is free: the node's tasks need the disk, too
 MAX_CLONE_BYTES = 512 * 2**20  # of a followed commit: as it is fetched, and again as files
 MAX_CLONE_FILES = 100_000  # with its folders
+MAX_MISSING_INPUTS = 100  # of each kind, that a follow remembers
 GIT_ANSWER_TIMEOUT_S = 30  # for the head of a branch
 GIT_CLONE_TIMEOUT_S = 600
 GIT_DEPLOY_TIMEOUT_S = 2 * BUILD_TIMEOUT_S  # for all builds of a commit, and its deploy

@@ -108,6 +108,8 @@ class StackFollow(_message.Message):
     FAULT_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     MAY_OVERWRITE_FIELD_NUMBER: _builtins.int
+    DEPLOYED_FIELD_NUMBER: _builtins.int
+    ACCEPTS_MISSING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user_id: _builtins.str
     """whose present rights the deploys have; empty: those of root"""
@@ -121,6 +123,8 @@ class StackFollow(_message.Message):
     """raised by each decision of a person; what the leader began before it is void"""
     may_overwrite: _builtins.bool
     """a commit may change what runs: the user has allowed it, or an attempt has deployed"""
+    accepts_missing: _builtins.bool
+    """the user has allowed the next commit to lack inputs"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -132,6 +136,10 @@ class StackFollow(_message.Message):
     @_builtins.property
     def fault(self) -> Global___FollowFault:
         """why the branch's head cannot be read; unset: it can"""
+
+    @_builtins.property
+    def deployed(self) -> Global___DeployedCommit:
+        """the last commit that was deployed; unset: none, or release 0.5 deployed it"""
 
     def __init__(
         self,
@@ -147,14 +155,98 @@ class StackFollow(_message.Message):
         fault: Global___FollowFault | None = ...,
         generation: _builtins.int = ...,
         may_overwrite: _builtins.bool = ...,
+        deployed: Global___DeployedCommit | None = ...,
+        accepts_missing: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__accepts_missing: _TypeAlias = _typing.Literal["accepts_missing"]  # noqa: Y015
+    _WhichOneofArgType__accepts_missing: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__accepts_missing) -> _WhichOneofReturnType__accepts_missing | None: ...
+
+Global___StackFollow: _TypeAlias = StackFollow  # noqa: Y015
+
+@_typing.final
+class MissingInputs(_message.Message):
+    """What the services of a commit use, and its clone lacks. Each list is sorted, and has at most 100 names."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VARIABLES_FIELD_NUMBER: _builtins.int
+    SUBMODULES_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """without a value or a default"""
+
+    @_builtins.property
+    def submodules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """by their paths in the repository"""
+
+    @_builtins.property
+    def files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """likewise; Git LFS has their contents, or git-crypt has encrypted them"""
+
+    def __init__(
+        self,
+        *,
+        variables: _abc.Iterable[_builtins.str] | None = ...,
+        submodules: _abc.Iterable[_builtins.str] | None = ...,
+        files: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___StackFollow: _TypeAlias = StackFollow  # noqa: Y015
+Global___MissingInputs: _TypeAlias = MissingInputs  # noqa: Y015
+
+@_typing.final
+class DeployedCommit(_message.Message):
+    """What a person should know of a commit that was deployed while nobody watched."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COMMIT_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    ORPHANS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    commit: _builtins.str
+    """as in a stack's history: "1a2b3c4 Add coupons" """
+    revision: _builtins.int
+    """the stack's latest revision after the deploy"""
+    @_builtins.property
+    def missing(self) -> Global___MissingInputs:
+        """what it runs without"""
+
+    @_builtins.property
+    def orphans(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the stack's services that the commit does not have"""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the first of the other warnings that `up` would have printed"""
+
+    def __init__(
+        self,
+        *,
+        commit: _builtins.str = ...,
+        revision: _builtins.int = ...,
+        missing: Global___MissingInputs | None = ...,
+        orphans: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "missing", b"missing", "orphans", b"orphans", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeployedCommit: _TypeAlias = DeployedCommit  # noqa: Y015
 
 @_typing.final
 class FollowAttempt(_message.Message):
@@ -211,6 +303,7 @@ class FollowAttempt(_message.Message):
     INTERRUPTIONS_FIELD_NUMBER: _builtins.int
     EARLIER_FAILURE_FIELD_NUMBER: _builtins.int
     IS_RETRY_FIELD_NUMBER: _builtins.int
+    IS_ASKED_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     branch: _builtins.str
@@ -234,6 +327,8 @@ class FollowAttempt(_message.Message):
     """why the last commit before it failed, if none has worked since"""
     is_retry: _builtins.bool
     """a person has asked for the commit of the attempt before it"""
+    is_asked: _builtins.bool
+    """a person has asked for it"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -255,12 +350,15 @@ class FollowAttempt(_message.Message):
         interruptions: _builtins.int = ...,
         earlier_failure: _builtins.str = ...,
         is_retry: _builtins.bool = ...,
+        is_asked: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "started_at", b"started_at"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked", "ended_at", b"ended_at", "is_asked", b"is_asked", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "is_retry", b"is_retry", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked", "branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "is_asked", b"is_asked", "is_retry", b"is_retry", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_asked: _TypeAlias = _typing.Literal["is_asked"]  # noqa: Y015
+    _WhichOneofArgType__is_asked: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_asked) -> _WhichOneofReturnType__is_asked | None: ...
 
 Global___FollowAttempt: _TypeAlias = FollowAttempt  # noqa: Y015
 

@@ -723,6 +723,7 @@ class Repair(_message.Message):
     TARGET_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
+    IS_LAST_RESORT_FIELD_NUMBER: _builtins.int
     action: Global___Repair.Action.ValueType
     """a client skips those that it does not know"""
     target: _builtins.str
@@ -731,6 +732,8 @@ class Repair(_message.Message):
     """has the copy, if the target is a volume or folder"""
     owner: _builtins.str
     """the name by which permissions know the target; empty: it has no single one"""
+    is_last_resort: _builtins.bool
+    """the problem's remedy advises something else first"""
     def __init__(
         self,
         *,
@@ -738,12 +741,15 @@ class Repair(_message.Message):
         target: _builtins.str = ...,
         node_id: _builtins.str = ...,
         owner: _builtins.str = ...,
+        is_last_resort: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_last_resort", b"_is_last_resort", "is_last_resort", b"is_last_resort"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "node_id", b"node_id", "owner", b"owner", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_last_resort", b"_is_last_resort", "action", b"action", "is_last_resort", b"is_last_resort", "node_id", b"node_id", "owner", b"owner", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_last_resort: _TypeAlias = _typing.Literal["is_last_resort"]  # noqa: Y015
+    _WhichOneofArgType__is_last_resort: _TypeAlias = _typing.Literal["_is_last_resort", b"_is_last_resort"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_last_resort) -> _WhichOneofReturnType__is_last_resort | None: ...
 
 Global___Repair: _TypeAlias = Repair  # noqa: Y015
 

@@ -115,11 +115,13 @@ class FollowStackRequest(_message.Message):
     KEEP_VARIABLES_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     OVERWRITE_FIELD_NUMBER: _builtins.int
+    CHANGE_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     """a repeated request gets the first answer"""
     overwrite: _builtins.bool
     """The first commit may change a stack that was deployed otherwise, and the settings may drop variables. Without this
     both are refused: a checkout lacks what only the user's machine has, such as a `.env`.
+    It also lets an empty branch or path replace a stored one, and the next commit lack inputs.
     """
     @_builtins.property
     def spec(self) -> _follow_state_pb2.FollowSpec:
@@ -129,6 +131,10 @@ class FollowStackRequest(_message.Message):
     def keep_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the names of variables that keep their stored values"""
 
+    @_builtins.property
+    def change(self) -> Global___FollowChange:
+        """Changes single settings of a follow that exists. `spec` then has only the stack's name. A suspension stays."""
+
     def __init__(
         self,
         *,
@@ -136,14 +142,96 @@ class FollowStackRequest(_message.Message):
         keep_variables: _abc.Iterable[_builtins.str] | None = ...,
         request_id: _builtins.str = ...,
         overwrite: _builtins.bool = ...,
+        change: Global___FollowChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_variables", b"keep_variables", "overwrite", b"overwrite", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "keep_variables", b"keep_variables", "overwrite", b"overwrite", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FollowStackRequest: _TypeAlias = FollowStackRequest  # noqa: Y015
+
+@_typing.final
+class FollowChange(_message.Message):
+    """Settings of FollowSpec to change. Those that are not given keep their values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VariablesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    BRANCH_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    HOST_KEYS_FIELD_NUMBER: _builtins.int
+    VARIABLES_FIELD_NUMBER: _builtins.int
+    REMOVE_VARIABLES_FIELD_NUMBER: _builtins.int
+    branch: _builtins.str
+    """empty: the repository's HEAD"""
+    path: _builtins.str
+    """empty: the top of the repository"""
+    secret: _builtins.str
+    """empty: none"""
+    host_keys: _builtins.str
+    """replaces all keys"""
+    @_builtins.property
+    def variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """to add or replace"""
+
+    @_builtins.property
+    def remove_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """by name"""
+
+    def __init__(
+        self,
+        *,
+        branch: _builtins.str | None = ...,
+        path: _builtins.str | None = ...,
+        secret: _builtins.str | None = ...,
+        host_keys: _builtins.str | None = ...,
+        variables: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        remove_variables: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "remove_variables", b"remove_variables", "secret", b"secret", "variables", b"variables"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__branch: _TypeAlias = _typing.Literal["branch"]  # noqa: Y015
+    _WhichOneofArgType__branch: _TypeAlias = _typing.Literal["_branch", b"_branch"]  # noqa: Y015
+    _WhichOneofReturnType__host_keys: _TypeAlias = _typing.Literal["host_keys"]  # noqa: Y015
+    _WhichOneofArgType__host_keys: _TypeAlias = _typing.Literal["_host_keys", b"_host_keys"]  # noqa: Y015
+    _WhichOneofReturnType__path: _TypeAlias = _typing.Literal["path"]  # noqa: Y015
+    _WhichOneofArgType__path: _TypeAlias = _typing.Literal["_path", b"_path"]  # noqa: Y015
+    _WhichOneofReturnType__secret: _TypeAlias = _typing.Literal["secret"]  # noqa: Y015
+    _WhichOneofArgType__secret: _TypeAlias = _typing.Literal["_secret", b"_secret"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__branch) -> _WhichOneofReturnType__branch | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__host_keys) -> _WhichOneofReturnType__host_keys | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__path) -> _WhichOneofReturnType__path | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__secret) -> _WhichOneofReturnType__secret | None: ...
+
+Global___FollowChange: _TypeAlias = FollowChange  # noqa: Y015
 
 @_typing.final
 class FollowStackResponse(_message.Message):

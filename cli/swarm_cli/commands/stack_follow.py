@@ -6,10 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 from swarm_api.client._polling import poll
 from swarm_api.client.errors import NotConvergedError, NotFoundError
 from swarm_api.compose.variables import read_env_file
-from swarm_api.stack_follows_pb2 import FollowStatus
+from swarm_api.stack_follows_pb2 import FollowChange, FollowStatus
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError, InputError
@@ -31,9 +32,10 @@ _UNDER_WAY = (FollowStatus.STATE_CHECKING, FollowStatus.STATE_DEPLOYING, FollowS
 @click.option("--path", default="", metavar="PATH", help="Compose file or its folder, within the repository.")
 @click.option("--env", "-e", multiple=True, metavar="KEY=VALUE", help="Set a variable for the compose file.")
 @click.option("--env-file", "env_files", multiple=True, metavar="FILE", help="Read such variables from a file.")
+@click.option("--env-rm", multiple=True, metavar="KEY", help="Remove a variable.")
 @click.option("--secret", default="", metavar="SECRET", help="Secret with an ssh private key, a token or user:token.")
 @click.option("--host-key", "host_keys", multiple=True, metavar="LINE", help="The ssh server's line of known_hosts.")
-@click.option("--overwrite", is_flag=True, help="Change a stack that was deployed by hand, or drop variables.")
+@click.option("--overwrite", is_flag=True, help="Replace a deploy by hand, drop settings, or accept missing inputs.")
 @yes_option
 @format_option
 @wait_options
@@ -51,23 +53,33 @@ def follow(
     detach: bool,
     quiet: bool,
     timeout_s: float,
+    env_rm: tuple[str, ...] = (),
 ) -> None:
     """Deploy each new commit of a git repository.
 
     The cluster reads the branch every minute, and deploys its head as 'up --build' would, with your rights. The URL is
-    one of https or ssh. Running the command again replaces all settings. Without a URL, it shows the settings, the
-    state and the log of the last attempt.
+    one of https or ssh. With a URL, the command replaces all settings. Without one, it changes only those that you
+    give. If you give none, it shows the settings, the state and the log of the last attempt.
 
     The command waits until the services of the first commit run.
     """
-    if url is None:
-        if any((branch, path, env, env_files, secret, host_keys, overwrite)):
-            raise InputError(
-                f"Settings are replaced as a whole; give the URL too: 'swarm-cli stack follow {name} URL'."
-            )
-        _show(name)
-        return
     variables = _variables(env_files, env)
+    if url is None:
+        change = FollowChange(
+            branch=_if_given("branch", branch),
+            path=_if_given("path", path),
+            secret=_if_given("secret", secret),
+            host_keys="\n".join(host_keys) or None,
+            variables=variables,
+            remove_variables=env_rm,
+        )
+        if change.ListFields() or env_files or overwrite:
+            _change(name, change, Wait(detach, quiet, timeout_s), overwrite=overwrite)
+        else:
+            _show(name)
+        return
+    if env_rm:
+        raise InputError("With a URL, all settings are replaced; leave it out to use --env-rm.")
     pinned = "\n".join(host_keys) or _confirmed_host_keys(name, url, yes=yes)
     warnings = current().client.follows.follow(
         name, url, branch=branch, path=path, variables=variables, secret=secret, host_keys=pinned, overwrite=overwrite
@@ -100,6 +112,18 @@ def unfollow(name: str) -> None:
     """
     current().client.follows.unfollow(name)
     echo(name)
+
+
+def _if_given(option: str, value: str) -> str | None:
+    return None if click.get_current_context().get_parameter_source(option) is ParameterSource.DEFAULT else value
+
+
+def _change(name: str, change: FollowChange, wait: Wait, *, overwrite: bool) -> None:
+    follows = current().client.follows
+    for warning in follows.change(name, change, overwrite=overwrite):
+        warn(warning)
+    if follows.get(name).state != FollowStatus.STATE_SUSPENDED:
+        _wait(name, wait)
 
 
 def _show(name: str) -> None:

@@ -28,6 +28,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import needs_to_use
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.checks import refusals
+from swarm_manager.core.follows.settings import omitted_sources, with_change
 from swarm_manager.core.follows.status import resumption, status_of
 from swarm_manager.core.rehearsal import GO_LIVE, is_rehearsal
 from swarm_manager.core.state.objects import copy_of
@@ -57,27 +58,36 @@ class StackFollowRpcs(ServicerBase):
         """Store the settings, with the caller as the user whose rights the deploys have."""
         if refusal := next(refusals(request.spec), None):
             raise BadRequestError(refusal)
-        _check_server(request.spec.url, request.spec.host_keys)
-        name = request.spec.annotations.name
+        name, is_change = request.spec.annotations.name, request.HasField("change")
+        if not is_change:
+            _check_server(request.spec.url, request.spec.host_keys)
 
         def decide(view: View, changes: ChangeSetBuilder) -> FollowStackResponse:
             require(view, ["update"], STACK.noun, name)
             if view.named(STACK, name) is None:
                 require(view, ["create"], STACK.noun, name)
             _refuse_rehearsal(view)
-            known = view.named(STACK_FOLLOW, name)
+            known = _find(view, name) if is_change else view.named(STACK_FOLLOW, name)
             follow = StackFollow(id=new_id())
             if known is not None:
                 follow = attempts.voided(known, "The settings were changed.", changes.now)
             follow.may_overwrite |= request.overwrite
-            _refuse_dropped_variables(request, follow.spec)
-            follow.spec.CopyFrom(_completed(request, follow.spec))
+            follow.accepts_missing = request.overwrite
+            follow.spec.CopyFrom(_changed(request, follow.spec) if is_change else _completed(request, follow.spec))
+            _check_settings(follow.spec)
             _require_secret(view, follow.spec.secret)
             user = view.named(USER, caller().id) if caller().is_person else None
             follow.user_id, follow.set_up_by = "" if user is None else user.id, caller().id
             changes.followers.add(follow.id)
-            (changes.create if known is None else changes.update)(attempts.requested(follow))
-            return FollowStackResponse()
+            response = FollowStackResponse()
+            if is_change and known is not None and known.user_id != follow.user_id:
+                response.warnings.append(f"Commits are now deployed with your rights, not those of {known.set_up_by}.")
+            if is_change and follow.suspended:
+                response.warnings.append(f"The change is stored, but following is suspended; {resumption(name).cli}.")
+            else:
+                follow = attempts.requested(follow)
+            (changes.create if known is None else changes.update)(follow)
+            return response
 
         return await write(self._store, request, FollowStackResponse, decide)
 
@@ -169,8 +179,34 @@ def _refuse_dropped_variables(request: FollowStackRequest, earlier: FollowSpec) 
         )
 
 
+def _refuse_omitted_sources(request: FollowStackRequest, earlier: FollowSpec) -> None:
+    if (omitted := omitted_sources(earlier, request.spec)) and not request.overwrite:
+        raise RefusedError(
+            f"The new settings leave out {' and '.join(omitted)}, so other code could go live",
+            Remedy(
+                action="Give that again, or allow it to overwrite the stack.",
+                cli="leave out the URL to change only what you name, or take the default with --overwrite",
+                rpc="FollowStack",
+                field="overwrite",
+            ),
+        )
+
+
+def _changed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:
+    """Return the earlier settings with the request's change."""
+    if request.spec != FollowSpec(annotations=request.spec.annotations):
+        raise BadRequestError("A change of single settings takes only the stack's name from the spec; omit the rest.")
+    for name in request.change.remove_variables:
+        if name not in earlier.variables:
+            raise BadRequestError(f"The follow has no variable {name[:80]!r} to remove; check the name.")
+    _check_server(earlier.url, request.change.host_keys)
+    return with_change(earlier, request.change)
+
+
 def _completed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:
     """Return the request's settings with what it keeps of the earlier ones."""
+    _refuse_omitted_sources(request, earlier)
+    _refuse_dropped_variables(request, earlier)
     spec = copy_of(request.spec)
     spec.annotations.CopyFrom(Annotations(name=request.spec.annotations.name))
     for name in request.keep_variables:
@@ -179,6 +215,10 @@ def _completed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:
         spec.variables.setdefault(name, earlier.variables[name])
     if not spec.host_keys and spec.url == earlier.url:
         spec.host_keys = earlier.host_keys
+    return spec
+
+
+def _check_settings(spec: FollowSpec) -> None:
     if refusal := next(refusals(spec), None):
         raise BadRequestError(refusal)
     if git_checkout.is_ssh(spec.url) and not spec.host_keys:
@@ -186,7 +226,6 @@ def _completed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:
             "An ssh server is trusted only with its host key",
             Remedy(action="Fetch and confirm the host key.", cli="give it with --host-key", rpc="ScanHostKeys"),
         )
-    return spec
 
 
 def _require_secret(view: View, name: str) -> None:

@@ -29,6 +29,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.follows.status import undeployed_commit
 from swarm_manager.core.orchestrate.specs.spec_fates import never_worked
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     FAILED,
@@ -124,6 +125,12 @@ def rollback_target(
 ) -> tuple[StackRevision, list[str]]:
     """Return the revision with this number, or for 0 the last earlier one that worked, and what to warn of."""
     history = judged_revisions(view, stack, now_ns)
+    if not number and (commit := undeployed_commit(view, name_of(stack), history[0])):
+        warning = (
+            f"Commit {commit} was not deployed, so the stack stays at revision {history[0].number}, which worked. "
+            "A second rollback goes further back."
+        )
+        return history[0], [warning]
     if number or not _has_moved_on(view, history[0]):
         return _named_or_previous(view, stack, number)
     step = one_step_back(view, history)

@@ -79,6 +79,7 @@ from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, decide_and_check, write
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.follows.data_folders import with_writable_folders
 from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -144,10 +145,9 @@ class StackRpcs(PreparingServicer):
             hold_for_missing_images(snapshot, _written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.notes.extend(prepared.notes)
-            response.warnings.extend(follow_checks.warnings_of_orphans(snapshot, prepared.request))
             response.missing_images.extend(prepared.missing_images)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
-            follow_checks.record_attempt(snapshot, changes)
+            response.notes.extend(follow_checks.record_attempt(snapshot, changes, prepared.request))
             return response
 
         if (upload := await store_parts(self._store, prepared.request, decide)) is not None:
@@ -324,6 +324,8 @@ class Deployment:
     def _service_specs(self) -> list[ServiceSpec]:
         request = self._request
         specs = list(map(self._labelled, request.services))
+        if follow_checks.calling_follow(self._before) is not None:
+            specs = [with_writable_folders(self._before, spec) for spec in specs]
         if request.skip_absent_dependencies:
             skip_absent_dependencies(specs, map(name_of, members_of(self._before, SERVICE, request.name)))
         return specs

@@ -5,6 +5,7 @@ A repository is untrusted input. Each call gets a folder and a group of its own 
 reads only the clone (`clone_files.py`), and reaches the cluster only through a socket in its folder.
 
     remote.py           addresses, logins and host keys, as values
+    clone_inputs.py     what a project uses of its clone, and what it lacks there
     attempt.py          what the leader calls
 """
 

@@ -26,6 +26,7 @@ class Deployed(NamedTuple):
     commit: str
     subject: str
     is_changed: bool  #: the deploy has created, changed or removed something
+    warnings: tuple[str, ...] = ()  #: those of `up`, except of unset variables
 
 
 class Job(NamedTuple):
@@ -39,6 +40,9 @@ class Job(NamedTuple):
     variables: dict[str, str]
     folder: str  #: what the stack records as its folder: the same for every clone
     commit: str  #: as a revision shows it
+    commit_id: str  #: the whole hash
+    submodules: list[str]
+    filtered: list[str]  #: see `Unfetched`
 
 
 async def host_keys_of(url: str) -> HostKeys:
@@ -85,7 +89,7 @@ async def deploy_head(
         clone = Clone(sandbox, remote)
         commit, subject = await clone.fetch()
         await on_commit(commit, subject)
-        await clone.check_out(commit, lambda warning: on_output(f"Warning: {warning}\n"))
+        unfetched = await clone.check_out(commit)
         socket = sandbox.folder / "manager.sock"
         job = Job(
             group=sandbox.group,
@@ -96,14 +100,17 @@ async def deploy_head(
             variables=dict(variables),
             folder=f"{remote.url}#{path}" if path else remote.url,
             commit=f"{commit[:_SHORT_COMMIT_LENGTH]} {subject[:72]}".strip(),
+            commit_id=commit,
+            submodules=unfetched.submodules,
+            filtered=unfetched.filtered,
         )
         async with serve(socket):
             sandbox.share(socket, 0o660)
-            return Deployed(commit, subject, await _run(sandbox, job, on_output))
+            return await _run(sandbox, job, subject, on_output)
 
 
-async def _run(sandbox: Sandbox, job: Job, on_output: Callable[[str], object]) -> bool:
-    """Run the process that deploys, and return whether it has changed anything."""
+async def _run(sandbox: Sandbox, job: Job, subject: str, on_output: Callable[[str], object]) -> Deployed:
+    """Run the process that deploys."""
     decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
 
     def log(part: bytes) -> None:
@@ -131,4 +138,4 @@ async def _run(sandbox: Sandbox, job: Job, on_output: Callable[[str], object]) -
     result = json.loads(ended.output)
     if "error" in result:
         raise CheckoutError(result["error"], is_outage=result["is_outage"])
-    return bool(result["is_changed"])
+    return Deployed(job.commit_id, subject, bool(result["is_changed"]), tuple(result["warnings"]))

@@ -2,9 +2,9 @@
 
 import asyncio
 import base64
+import os
 import re
 import shutil
-from collections.abc import Callable
 from typing import NamedTuple
 
 from swarm_api import defaults
@@ -54,10 +54,11 @@ _CAUSES = {
         "The certificate of {host} is not trusted ({said}); renew it, or add its CA to the managers' machines."
     ),
     r"Permission denied \(": (
-        "{host} refused the login; give a secret with a private key that has no passphrase and may read the repository."
+        "{host} refused the login ({said}); "
+        "give a secret with a private key that has no passphrase and may read the repository."
     ),
     r"Authentication failed|could not read Username|returned error: 40[13]": (
-        "{host} refused the login; give a secret with a token or 'user:token' that may read the repository."
+        "{host} refused the login ({said}); give a secret with a token or 'user:token' that may read the repository."
     ),
 }
 
@@ -67,6 +68,13 @@ class Head(NamedTuple):
 
     branch: str
     commit: str
+
+
+class Unfetched(NamedTuple):
+    """The paths at which a clone may differ from a person's checkout."""
+
+    submodules: list[str]
+    filtered: list[str]  #: the files that .gitattributes gives a filter, which is not run
 
 
 class Clone:
@@ -132,7 +140,7 @@ class Clone:
         commit, _, subject = described.decode(errors="replace").partition(" ")
         return commit, _one_line(subject)[:_MAX_SUBJECT_LENGTH]
 
-    async def check_out(self, commit: str, warn: Callable[[str], object]) -> None:
+    async def check_out(self, commit: str) -> Unfetched:
         """Write the files of the fetched commit, if they are within the limits."""
         listing = await self._local("ls-tree", "-r", "-t", "-z", "--format=%(objecttype) %(objectsize) %(path)", commit)
         if listing.count(b"\0") > defaults.MAX_CLONE_FILES:
@@ -143,11 +151,12 @@ class Clone:
         self._require_room(size_bytes)
         await self._local(f"--work-tree={self.files}", "read-tree", "--reset", "-u", commit)
         self.files.chmod(0o755)
-        if re.search(rb"(^|\0)commit ", listing):
-            warn("The repository has submodules, which are not fetched: their folders are empty.")
-        uses_lfs = await self._git("grep", "--quiet", "filter=lfs", commit, "--", ":(glob)**/.gitattributes")
-        if uses_lfs.status == 0:
-            warn("The repository uses Git LFS, whose files are not fetched: only their pointers are there.")
+        with_filter = ("ls-files", "-z", "--", ":(exclude,attr:!filter)")
+        filtered = await self._local("-C", str(self.files), f"--work-tree={self.files}", *with_filter)
+        return Unfetched(
+            submodules=[os.fsdecode(path) for path in re.findall(rb"(?:^|\0)commit +- ([^\0]+)", listing)],
+            filtered=os.fsdecode(filtered).split("\0")[:-1],
+        )
 
     def _prepare_ssh(self) -> None:
         require_program("ssh", "openssh-client")

@@ -27,12 +27,16 @@ _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\r": "\\r", "\n
 class CloneFiles(DiskFiles):
     """The files of a clone, and only the given variables. No answer depends on what is outside the clone."""
 
-    def __init__(self, clone: Path, folder: Path, variables: Mapping[str, str]) -> None:
+    def __init__(self, clone: Path, folder: Path, variables: Mapping[str, str], commit: str = "") -> None:
         """`clone` has no links in it, and relative paths begin in `folder`."""
         self._clone = clone
         self._folder = folder
         self._outside: set[str] = set()  # what the loader has looked for as a file of the project
-        self.environ = {"PWD": ".", **variables}  # without it, `${PWD}/data` would be `/data` of the nodes
+        self._variables = variables
+        self.read_paths: set[Path] = set()  #: what the loader has read
+        self.owners: dict[Path, tuple[int, int]] = {}  #: of folders, with all that is in them; the rest is root's
+        # Without PWD, `${PWD}/data` would be `/data` of the nodes.
+        self.environ = {"PWD": ".", "RAFTSWARM_COMMIT": commit, **variables}
         # A `.env` is seldom committed, or only with placeholders. So the variables complete it, also under `env_file`.
         self._stand_ins: dict[Path, bytes] = {}
         if variables:
@@ -43,6 +47,15 @@ class CloneFiles(DiskFiles):
         if not self.exists(".env"):
             return b""
         return decode(self.read(".env", ENV_FILE_BYTES)).encode(errors="surrogateescape") + b"\n"
+
+    def expect_env_file(self, path: Path) -> None:
+        if self.exists(path):
+            return
+        if not self._variables:
+            raise CheckoutError(
+                f"The commit lacks the env file {path}; give its variables to the follow with --env-file."
+            )
+        self._stand_ins[Path(os.path.normpath(self._folder / path))] = _env_file(self._variables)
 
     def contains(self, path: str | Path) -> bool:
         """Say whether a path leads to a place in the clone."""
@@ -65,6 +78,8 @@ class CloneFiles(DiskFiles):
         return path
 
     def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        if self.contains(path):
+            self.read_paths.add(self._folder / path)
         if (stand_in := self._stand_in(path)) is not None:
             return within_limit(stand_in, limit_bytes)
         return super().read(self._inside(path), limit_bytes)
@@ -88,8 +103,9 @@ class CloneFiles(DiskFiles):
     def mode(self, path: Path) -> int:
         return super().mode(self._inside(path)) if self._stand_in(path) is None else 0o644
 
-    def owner(self, path: Path) -> tuple[int, int]:  # noqa: ARG002 - git records none, and ours differs in each clone
-        return 0, 0
+    def owner(self, path: Path) -> tuple[int, int]:
+        """Git records no owner, and the one on the disk differs in each clone."""
+        return next((self.owners[folder] for folder in (path, *path.parents) if folder in self.owners), (0, 0))
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         if self.contains(folder):
@@ -121,18 +137,20 @@ def _env_file(variables: Mapping[str, str]) -> bytes:
     return "".join(f"{line}\n" for line in lines).encode()
 
 
-def check_builds(project: Project, stack: str, files: CloneFiles) -> None:
-    """Raise CheckoutError if a build needs more than the clone and a node. Builds read the disk without `files`."""
+def check_builds(project: Project, stack: str, files: CloneFiles) -> list[Build]:
+    """Return the builds. Raise CheckoutError if one needs more than the clone and a node: they read without `files`."""
     builds = convert(project, stack).builds
     for build in builds:  # before their Dockerfiles are read for the order
         _check_paths(build, files)
-    for step in build_steps(project, stack, builds):
+    steps = list(build_steps(project, stack, builds))
+    for step in steps:
         _check_paths(step.build, files)
         if needs_docker(step):
             raise CheckoutError(
                 f"The build of {step.build.service} has an option that nodes lack, such as 'additional_contexts' with "
                 "a folder, or 'cache_to'; remove it, or build the image elsewhere."
             )
+    return [step.build for step in steps]
 
 
 def _check_paths(build: Build, files: CloneFiles) -> None:

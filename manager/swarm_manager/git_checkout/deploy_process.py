@@ -17,7 +17,7 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError, ConflictError, FullError, NoManagerError, StreamBrokenError
 from swarm_api.compose import ComposeError, NoFileError
-from swarm_api.compose._notes import Note, is_news
+from swarm_api.compose._notes import Note, UnsetWarning, is_news
 from swarm_api.compose.load import Project
 from swarm_api.compose.schema import schema
 from swarm_api.control_pb2 import StackChange
@@ -25,6 +25,7 @@ from swarm_api.project import Event, deploy, load
 
 from swarm_manager.git_checkout.attempt import Job
 from swarm_manager.git_checkout.clone_files import CloneFiles, check_builds
+from swarm_manager.git_checkout.clone_inputs import folder_owners, missing_inputs
 from swarm_manager.git_checkout.remote import CheckoutError
 
 _CALL_BUDGET_S = 60.0
@@ -50,11 +51,11 @@ def main() -> None:
     clone = Path(job.clone)
     chosen = Path(os.path.normpath(clone / job.path.lstrip("/")))
     is_folder = os.path.isdir(chosen)  # noqa: PTH112 - never raises
-    files = CloneFiles(clone, chosen if is_folder else chosen.parent, job.variables)
+    files = CloneFiles(clone, chosen if is_folder else chosen.parent, job.variables, job.commit_id)
     result: dict[str, object]
     try:
         project = _load(job, files, chosen, is_folder=is_folder)
-        result = {"is_changed": _deploy(job, project, files)}
+        result = _deploy(job, project, files)
     except (CheckoutError, ComposeError, ClientError) as error:
         result = {"error": files.as_written(_explained(error)), "is_outage": _is_outage(error)}
     except MemoryError:
@@ -90,8 +91,9 @@ def _load(job: Job, files: CloneFiles, chosen: Path, *, is_folder: bool) -> Proj
         ) from None
 
 
-def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
-    """Build and deploy the project, and return whether that has changed anything."""
+def _deploy(job: Job, project: Project, files: CloneFiles) -> dict[str, object]:
+    """Build and deploy the project, and return whether that has changed anything, and the warnings."""
+    warnings: list[str] = []
     notes: list[Note] = []
 
     def log(text: str, end: str = "\n") -> None:
@@ -105,13 +107,23 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
             log(event.text, end="")
         else:
             log(str(event))
+            if event.kind == "warning" and not isinstance(event.text, UnsetWarning):
+                warnings.append(event.text)
 
     if defaulted := sorted({use.name for use in project.uses if use.value is None} - project.unset):
         log(f"Warning: These variables are not set, so their defaults are used: {', '.join(defaulted)}.")
-    check_builds(project, job.stack, files)
+    missing = missing_inputs(job, project, files, check_builds(project, job.stack, files))
+    files.owners = folder_owners(project)
     with Client(Access((Endpoint(f"unix:{job.socket}"),)), budget_s=_CALL_BUDGET_S) as client:
         response = deploy(
-            client, project, stack=job.stack, build=True, folder=job.folder, commit=job.commit, progress=show
+            client,
+            project,
+            stack=job.stack,
+            build=True,
+            folder=job.folder,
+            commit=job.commit,
+            progress=show,
+            missing_inputs=missing,
         )
     for note in notes:
         if is_news(note, job.stack, response.changes):
@@ -126,7 +138,7 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> bool:
         log(decision)
     if not changes:
         log("Nothing has changed.")
-    return bool(changes)
+    return {"is_changed": bool(changes), "warnings": list(map(files.as_written, [*response.warnings, *warnings]))}
 
 
 def _explained(error: Exception) -> str:

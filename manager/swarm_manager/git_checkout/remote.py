@@ -18,7 +18,7 @@ _BASE64 = r"(?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
 _HOST_KEY = re.compile(rf"(?:([^@\s]\S*)\s+)??((?:ssh|ecdsa)-[\w@.-]+)\s+(AAAA{_BASE64})(?:\s.*)?")
 _MAX_URL_LENGTH = 1024
 _MAX_PORT = 65535
-_ANY_USER = "x-access-token"  # servers that take a token alone ignore the name
+_ANY_USER = "x-access-token"  # GitHub's name for a token. Most servers ignore it, but Bitbucket wants its own
 
 
 class CheckoutError(Exception):
@@ -68,7 +68,7 @@ def server_of(url: str) -> Server:
     if _WITH_LOGIN.match(url):
         raise CheckoutError(
             "The repository's URL has a login in it, which others could read; "
-            "remove it, and put the token or 'user:token' into a secret."
+            "remove the 'USER@' or 'USER:TOKEN@', and put the token or 'user:token' into a secret."
         )
     found = _HTTPS.fullmatch(url) or _SSH.fullmatch(url) or _SHORT_SSH.fullmatch(url)
     if found is None or len(url) > _MAX_URL_LENGTH or int(found["port"] or 0) > _MAX_PORT:

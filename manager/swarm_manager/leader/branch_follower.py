@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from pathlib import Path
@@ -19,7 +19,7 @@ from swarm_manager.core.follows.rights import login_of, why_not_allowed
 from swarm_manager.core.follows.status import failure_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import JournalFullError, UnavailableError
-from swarm_manager.git_checkout import CheckoutError, Head, Remote
+from swarm_manager.git_checkout import CheckoutError, Deployed, Head, Remote
 from swarm_manager.leader.jobs import Job, Jobs, commit
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
@@ -51,7 +51,7 @@ class Git(Protocol):
         on_commit: Callable[[str, str], Awaitable[None]],
         on_output: Callable[[str], None],
         /,
-    ) -> object:
+    ) -> Deployed:
         """Fetch the head, and build and deploy it through the socket."""
 
 
@@ -140,14 +140,14 @@ class BranchFollower:
             report.log = "Waiting for the deploys of other stacks.\n"
         try:
             async with self._attempts:
-                await self._deploy(term, follow, report)
-            await self._record(term, _key(follow), lambda stored, now: attempts.ended(stored, report, now))
+                warnings = await self._deploy(term, follow, report)
+            await self._record(term, _key(follow), lambda stored, now: attempts.ended(stored, report, now, warnings))
         finally:
             if self._reports.get(follow.id) is report:
                 del self._reports[follow.id]
 
-    async def _deploy(self, term: int, follow: StackFollow, report: FollowAttempt) -> None:
-        """Run the attempt's process, and write into `report` its log and what holds if it has not deployed."""
+    async def _deploy(self, term: int, follow: StackFollow, report: FollowAttempt) -> Sequence[str]:
+        """Run the attempt's process, and return its warnings. `report` gets its log, and why it has not deployed."""
 
         async def on_commit(commit_id: str, subject: str) -> None:
             await self._record(
@@ -162,11 +162,11 @@ class BranchFollower:
         report.outcome, report.error = attempts.INTERRUPTED, "Its process ended without deploying."
         if (refusal := why_not_allowed(self._store.snapshot, follow)) is not None:  # it may have waited for its turn
             report.error = refusal
-            return
+            return ()
         remote, spec = self._remote(follow, follow.attempt.branch), follow.spec
         serve = partial(self._serve, follow.id, report.number)
         try:
-            await self._git.deploy_head(
+            deployed = await self._git.deploy_head(
                 remote, name_of(follow), spec.path, dict(spec.variables), serve, on_commit, on_output
             )
         except CheckoutError as error:
@@ -177,6 +177,9 @@ class BranchFollower:
         except Exception:  # noqa: BLE001 - likewise
             _log.exception("a commit could not be deployed", stack=name_of(follow))
             report.error = _BUG
+        else:
+            return deployed.warnings
+        return ()
 
     def _remote(self, follow: StackFollow, branch: str) -> Remote:
         return Remote(follow.spec.url, branch, login_of(self._store.snapshot, follow), follow.spec.host_keys)

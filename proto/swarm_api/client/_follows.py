@@ -7,6 +7,7 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.follow_state_pb2 import FollowSpec
 from swarm_api.ids import new_id
 from swarm_api.stack_follows_pb2 import (
+    FollowChange,
     FollowStackRequest,
     FollowStatus,
     GetStackFollowRequest,
@@ -51,6 +52,12 @@ class Follows:
             host_keys=host_keys,
         )
         request = FollowStackRequest(spec=spec, overwrite=overwrite, request_id=new_id())
+        return self._connection.call_on(lambda channel: StackFollowsStub(channel).FollowStack, request).warnings
+
+    def change(self, stack: str, change: FollowChange, *, overwrite: bool = False) -> Sequence[str]:
+        """Change single settings, and keep the others. Return the warnings, without waiting."""
+        spec = FollowSpec(annotations=Annotations(name=stack))
+        request = FollowStackRequest(spec=spec, change=change, overwrite=overwrite, request_id=new_id())
         return self._connection.call_on(lambda channel: StackFollowsStub(channel).FollowStack, request).warnings
 
     def sync(self, stack: str, *, resume: bool = False) -> None:

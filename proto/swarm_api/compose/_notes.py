@@ -25,6 +25,19 @@ class Note(str):  # noqa: SLOT000 - a text cannot have slots
     position: "Position" = ("", "")  #: of the key that it is about, if that is known
 
 
+class UnsetWarning(str):  # noqa: SLOT000 - likewise
+    """The warning that an empty string stands in for a variable."""
+
+    variable = ""
+
+
+def unset_warning(variable: str, sentence: str) -> UnsetWarning:
+    """Mark a sentence as the warning of this variable."""
+    warning = UnsetWarning(sentence)
+    warning.variable = variable
+    return warning
+
+
 def note_at(position: "Position", sentence: str) -> Note:
     """Mark a sentence about a key as harmless."""
     note = Note(sentence)

@@ -16,6 +16,7 @@ from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
 from swarm_api.compose.convert_routes import add_routes
+from swarm_api.compose.file_source import DiskFiles
 from swarm_api.compose.interpolate import Lookup, VariableUse
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
@@ -199,6 +200,8 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)
         path, is_required, form = entry.take("path", ""), entry.take("required", True), entry.take("format", "")
         entry.finish()
+        if is_required is not False and isinstance(project.files, DiskFiles):
+            project.files.expect_env_file(Path(project.absolute(path)))
         if is_required is not False or project.files.exists(project.absolute(path)):
             found.update(_read(project, section, position, path, lookup, found, is_raw=form == "raw"))
     variables = found | written

@@ -99,6 +99,9 @@ class DiskFiles(FileSource):
             folders[:] = [name for name in folders if name not in links]
             yield inner, folders, [*names, *links]
 
+    def expect_env_file(self, path: Path) -> None:
+        """Learn that the project requires this env file. A subclass may supply one that is missing."""
+
     def is_readable(self, path: Path) -> bool:
         """Say whether this process may read an existing file."""
         return os.access(path, os.R_OK)

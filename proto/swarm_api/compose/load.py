@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError
+from swarm_api.compose._notes import unset_warning
 from swarm_api.compose._project_files import find_files as find_files
 from swarm_api.compose._project_files import read_project_files
 from swarm_api.compose._project_files import sanitized as sanitized
@@ -198,7 +199,9 @@ def load(
     project.problems = malformed + [one for one in undefined if not (malformed and one.key == "image")]
     if project.problems and (not is_for_convert or len(project.problems) > MAX_PROBLEMS):
         raise ComposeError(*sentences(project.problems))
-    project.warnings += [f"The variable {variable} is not set; an empty string is used." for variable in unset]
+    project.warnings += [
+        unset_warning(variable, f"The variable {variable} is not set; an empty string is used.") for variable in unset
+    ]
     return project
 
 

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from swarm_api.compose import ComposeError, TooLargeError
-from swarm_api.compose.file_source import DISK, FileSource
+from swarm_api.compose._notes import unset_warning
+from swarm_api.compose.file_source import DISK, DiskFiles, FileSource
 from swarm_api.compose.interpolate import Lookup, Template
 from swarm_api.compose.reader import MAX_CHARACTERS
 from swarm_api.files.bounded_file import ENV_FILE_BYTES
@@ -84,7 +85,8 @@ def parse_env(text: str, name: str, lookup: Lookup, earlier: Variables = _NONE, 
     parser.run()
     if warn:
         for variable, line in parser.unset.items():
-            warn(f"{name}:{line}: The variable {variable} is not set; an empty string is used. Write $$ for a plain $.")
+            text = f"The variable {variable} is not set; an empty string is used. Write $$ for a plain $."
+            warn(unset_warning(variable, f"{name}:{line}: {text}"))
     return parser.found
 
 
@@ -202,6 +204,8 @@ def layered(
     """
     found: dict[str, str | None] = {}
     for path in [Path(name) for name in env_files] or [folder / ".env"]:
+        if env_files and isinstance(files, DiskFiles):
+            files.expect_env_file(path)
         if env_files or files.is_file(path):
             found.update(read_env_file(path, outer, found, files=files, warn=warn))
     return with_fallback(outer, found)

@@ -60,6 +60,12 @@ def _read_rules(file: Path) -> str:
         raise BuildInputError(f"{file} cannot be read: {error.strerror}.") from error
 
 
+def ignored_by(build: Build) -> Ignored:
+    """Return the rules for what a build leaves out of its folder."""
+    files = Path(f"{build.dockerfile}.dockerignore"), Path(build.context, ".dockerignore")
+    return Ignored(next((_read_rules(file) for file in files if file.exists()), ""))
+
+
 class BuildContext:
     """The folder of a build.  Links stay links; devices, pipes and sockets are left out.  Raises OSError."""
 
@@ -71,8 +77,7 @@ class BuildContext:
             written = Dockerfile(self.recipe.decode(errors="surrogateescape"), build.options.args)
             self.recipe = written.with_images(bases).encode(errors="surrogateescape")
         self.sent_digest = ""  #: the `digest` of the archive that was last read to its end
-        rules = (one for one in (Path(f"{file}.dockerignore"), self._folder / ".dockerignore") if one.exists())
-        self._ignored = Ignored(next(map(_read_rules, rules), ""))
+        self._ignored = ignored_by(build)
         inside = os.path.relpath(file.resolve(), self._folder.resolve())
         is_sent = not (build.inline or bases or inside.startswith("../") or inside in self._ignored)
         self.dockerfile = inside if is_sent else ADDED_DOCKERFILE

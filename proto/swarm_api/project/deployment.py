@@ -12,6 +12,7 @@ from swarm_api.compose.paths import is_remote
 from swarm_api.compose.selection import pulled, with_settings
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
+from swarm_api.follow_state_pb2 import MissingInputs
 from swarm_api.naming import name_in_stack
 from swarm_api.project._commit import commit_of
 from swarm_api.project._folder_upload import upload_folder
@@ -38,6 +39,7 @@ def deploy(
     folder: str = "",
     commit: str = "",
     overwrite_files: Collection[str] = (),
+    missing_inputs: MissingInputs | None = None,
 ) -> DeployStackResponse:
     """Deploy a project as `stack`, by default under its own name. Return when that is committed, before tasks run.
 
@@ -47,6 +49,7 @@ def deploy(
     warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
     `folder` and `commit` say where the project is from, if its place on this machine does not.  At the containers'
     paths in `overwrite_files`, the project's files replace what the cluster has; "*" means all that were not applied.
+    `missing_inputs` is for the managers' own deploy of a followed commit.
 
     Raises ComposeError, ImageError and the client's errors.
     """
@@ -68,6 +71,8 @@ def deploy(
     if not dry_run and (commit := commit or commit_of(project.folder)):
         request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
+    if missing_inputs is not None:
+        request.missing_inputs.CopyFrom(missing_inputs)
     request.allow_mount_changes = allow_mount_changes
     try:
         request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)

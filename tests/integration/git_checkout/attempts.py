@@ -10,6 +10,7 @@ from swarm_api import builds_pb2, builds_pb2_grpc, control_pb2, control_pb2_grpc
 from swarm_api.releases import RELEASE
 from swarm_manager.git_checkout import Remote, deploy_head
 
+POINTER = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 8\n"
 WEB = "services:\n  web:\n    image: web\n"
 
 

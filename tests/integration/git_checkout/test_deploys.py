@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import ErrorDetail, Remedy
 from swarm_manager.git_checkout import CheckoutError, Deployed, head_of
 
 from testbed.process import wait_until
-from tests.integration.git_checkout.attempts import WEB, Attempt, over_https, over_ssh, processes_of, status_of
+from tests.integration.git_checkout.attempts import POINTER, WEB, Attempt, over_https, over_ssh, processes_of, status_of
 
 pytestmark = pytest.mark.integration
 
@@ -57,7 +57,9 @@ async def test_two_clones_send_the_same_request_as_a_checkout(server, monkeypatc
     first.while_deploying = second.while_deploying = lambda _: both_run.wait()
     async with asyncio.TaskGroup() as group:
         results = [group.create_task(one.run(over_ssh(server), "shop", {"TAG": "7"})) for one in (first, second)]
-    assert results[0].result() == Deployed(commit, "Open the shop", is_changed=True)
+    (warning,) = results[0].result().warnings
+    assert "does not show the data" in warning
+    assert results[0].result() == Deployed(commit, "Open the shop", is_changed=True, warnings=(warning,))
     assert first.commits == [(commit, "Open the shop")]
     assert first.folder != second.folder
     assert first.requests == second.requests
@@ -107,11 +109,11 @@ async def test_it_works_where_only_root_can_read_the_installation(server, tmp_pa
     shutil.copytree(Path(swarm_api.__file__).parent, tmp_path / "swarm_api")
     tmp_path.chmod(0o700)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    server.commit(SHOP | {".gitattributes": "*.png filter=lfs\n"})
+    server.commit(SHOP | {".gitattributes": "*.png filter=lfs\n", "shop/logo.png": POINTER})
     attempt = Attempt()
     await attempt.run(over_https(server), "shop/compose.yaml")
     assert "shop_web: created" in attempt.log
-    assert "uses Git LFS" in attempt.log
+    assert attempt.requests[-1].missing_inputs.files == ["shop/logo.png"]
 
 
 async def test_cancelling_ends_the_process_and_removes_its_folder(server):

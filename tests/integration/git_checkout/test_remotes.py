@@ -76,6 +76,7 @@ async def test_an_untrusted_certificate_is_refused(server, monkeypatch):
 async def test_a_wrong_login_is_refused_and_not_shown(server, other_key):
     wrong_token = await outage_of(over_https(server, login=b"ann:wrong-token"))
     assert "refused the login" in wrong_token
+    assert "Authentication failed" in wrong_token
     assert "wrong-token" not in wrong_token
     assert "refused the login" in await outage_of(over_https(server, login=b""))
     assert "refused the login" in await outage_of(over_ssh(server, login=other_key.read_bytes()))

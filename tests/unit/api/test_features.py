@@ -28,6 +28,7 @@ HARMLESS: set[str] = {
     "VolumeChunk.set_aside",  # only nodes send it
     "DeployStackRequest.sent_folders",  # the request is complete without them
     "DeployStackRequest.can_upload",  # a large folder stays a path on the nodes
+    "DeployStackRequest.missing_inputs",  # only the leader's own process sends it
     "DeployStackRequest.is_before_0_5",  # only the manager sets it
     "Mount.has_ignored_database",  # likewise
     "Mount.has_tracked_files",  # likewise

@@ -53,3 +53,33 @@ def test_a_host_key_is_confirmed_once(cluster, swarm):
     pinned = cluster.get(STACK_FOLLOW, "shop").spec.host_keys
     assert swarm(*command, "--branch", "next").code == 0
     assert cluster.get(STACK_FOLLOW, "shop").spec.host_keys == pinned
+
+
+def test_one_setting_changes_alone(cluster, swarm):
+    follow = ("stack", "follow", "-d", "shop")
+    assert "follows no repository" in swarm(*follow, "-e", "A=1").err
+    swarm(*follow, URL, "--branch", "stable", "--path", "deploy", "-e", "A=1", "-e", "B=1", "-e", "C=1")
+    assert swarm(*follow, "-e", "A=2", "--env-rm", "B", "--path", "").code == 0
+    assert "no variable 'B'" in swarm(*follow, "--env-rm", "B").err
+    assert "not the name of a branch" in swarm(*follow, "--branch", "a b").err
+    spec = cluster.get(STACK_FOLLOW, "shop").spec
+    assert (spec.url, spec.branch, spec.path, spec.variables) == (URL, "stable", "", {"A": "2", "C": "1"})
+
+
+@pytest.mark.parametrize("setting", ["branch", "path"])
+def test_leaving_out_the_branch_or_the_path_needs_consent(cluster, swarm, setting):
+    follow = ("stack", "follow", "-d", "shop", URL)
+    swarm(*follow, f"--{setting}", "stable")
+    assert f"leave out the {setting} stable" in swarm(*follow).err
+    assert getattr(cluster.get(STACK_FOLLOW, "shop").spec, setting) == "stable"
+    assert swarm(*follow, "--overwrite").code == 0
+    assert getattr(cluster.get(STACK_FOLLOW, "shop").spec, setting) == ""
+
+
+def test_sync_says_when_the_registry_has_a_newer_image(shop, cluster, swarm):
+    shop.door = cluster.door
+    cluster.nodes.engines.registry = {"web:1": "sha256:" + "a" * 64}
+    assert swarm("stack", "follow", "shop", URL).code == 0
+    assert "newer" not in swarm("stack", "sync", "shop").out
+    cluster.nodes.engines.registry = {"web:1": "sha256:" + "b" * 64}
+    assert "The registry has a newer web:1 than shop_web runs" in swarm("stack", "sync", "shop").out

@@ -48,6 +48,8 @@ from swarm_manager.membership.service import MembershipRpcs
 from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.file_previews import FilePreviewer
+from swarm_manager.relay.followed_images import FollowedImages
+from swarm_manager.relay.image_facts import ImageFacts
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.log_drain import LogDrainRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
@@ -131,6 +133,10 @@ def _no_docker(*_: object) -> NoReturn:
     raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "This manager does not serve Docker's API.")
 
 
+def _image_step(store: Store, nodes: NodeCalls) -> FollowedImages:
+    return FollowedImages(PinImages(store, nodes), lambda: ImageFacts(store, nodes, lambda _: True))
+
+
 def handlers_of(
     store: Store,
     sessions: Sessions,
@@ -148,7 +154,7 @@ def handlers_of(
     tunnels = Tunnels(dial, str)
     servicers = {
         "Control": ControlRpcs(
-            store, [MountSurveyor(nodes), PinImages(store, nodes), FilePreviewer(nodes)] if nodes else []
+            store, [MountSurveyor(nodes), _image_step(store, nodes), FilePreviewer(nodes)] if nodes else []
         ),
         "Containers": ContainerRpcs(store, nodes or tunnels, record, ask),
         "Ca": CaRpcs(store),

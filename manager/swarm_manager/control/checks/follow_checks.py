@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
-from swarm_api.follow_state_pb2 import StackFollow
+from swarm_api.follow_state_pb2 import DeployedCommit, StackFollow
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
@@ -13,6 +13,7 @@ from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
+from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, newly_missing
 from swarm_manager.core.follows.status import resumption
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, request_of
@@ -43,7 +44,7 @@ def require_own_service(view: View, service: str) -> None:
 
 
 def admit_request(view: View, request: DeployStackRequest) -> None:
-    """Refuse an attempt a deploy of another stack, and one that may lose data."""
+    """Refuse an attempt a deploy of another stack, one that may lose data, and one that newly lacks an input."""
     follow = calling_follow(view)
     if follow is None:
         return
@@ -52,6 +53,8 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
     if consents or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
+    if missing := " ".join(describe_missing(request.name, newly_missing(view, follow, request))):
+        raise RefusedError(f"{missing} 'swarm-cli stack follow {request.name} --overwrite' deploys it as it is.")
 
 
 def refuse_takeover(view: View, changes: Iterable[StackChange]) -> None:
@@ -95,28 +98,28 @@ def _is_started(view: View, service: Service) -> bool:
     return (old is None or is_switched_off(old.spec)) and not is_switched_off(service.spec)
 
 
-def warnings_of_orphans(view: View, request: DeployStackRequest) -> Iterator[str]:
-    """Name to an attempt the services that its commit lacks, since no person sees them in `ps` after it."""
-    if calling_follow(view) is not None:
-        for orphan in orphans_of(request, members_of(view, SERVICE, request.name)):
-            name = name_of(orphan)
-            yield f"{name} is not in this commit, and keeps running; 'swarm-cli service rm {name}' removes it."
-
-
 def _written_stack(changes: ChangeSetBuilder) -> Stack | None:
     return next((change.object.stack for change in changes.change_set.changes if change.kind == STACK.number), None)
 
 
-def record_attempt(view: View, changes: ChangeSetBuilder) -> None:
-    """Have a deploy end the attempt that asks for it. They commit together, and only if the follow has not changed."""
+def record_attempt(view: View, changes: ChangeSetBuilder, request: DeployStackRequest) -> list[str]:
+    """Have a deploy end the attempt that asks for it, and return what its commit lacks or leaves behind.
+
+    They commit together, and only if the follow has not changed.
+    """
     follow = calling_follow(view)
     if follow is None:
-        return
+        return []
     if follow.attempt.outcome != attempts.RUNNING:
         raise RefusedError(f"Attempt {follow.attempt.number} of the follow of {name_of(follow)} has deployed already.")
     stack = _written_stack(changes) or view.named(STACK, name_of(follow))
     revision = stack.history[0].number if stack is not None and stack.history else 0
-    changes.follow(attempts.deployed(follow, revision, changes.now))
+    orphans = sorted(map(name_of, orphans_of(request, members_of(view, SERVICE, request.name))))
+    commit = DeployedCommit(
+        commit=attempts.short_commit(follow.attempt), revision=revision, missing=request.missing_inputs, orphans=orphans
+    )
+    changes.follow(attempts.deployed(follow, commit, changes.now))
+    return [*describe_missing(request.name, commit.missing), *map(describe_orphan, orphans)]
 
 
 def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bool) -> list[str]:

@@ -35,6 +35,7 @@ _NO_ALERTS = frozenset(
         "quorum_lost",
         "route_hidden",
         "follow_suspended",
+        "follow_warnings",
         "files_not_applied",
     }
 )

@@ -11,8 +11,10 @@ Theory of operation
 Each function returns a changed copy, which equals the follow if there is nothing to record.
 """
 
+from collections.abc import Sequence
+
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.follow_state_pb2 import FollowAttempt, StackFollow
+from swarm_api.follow_state_pb2 import DeployedCommit, FollowAttempt, StackFollow
 
 from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.state.objects import copy_of
@@ -27,6 +29,7 @@ CANCELLED = FollowAttempt.OUTCOME_CANCELLED
 POLL_S = 60.0
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 10.0, 600.0
 _MAX_ERROR, _MAX_SUBJECT = 1000, 200
+_MAX_WARNINGS = 10
 _RESTORED = "The cluster was restored from a backup, and the stack's data may have yet to come back."
 
 
@@ -77,6 +80,8 @@ def with_head(follow: StackFollow, branch: str, commit: str, now: Timestamp, ear
         is_asked = follow.is_requested or follow.fault.is_request_open
         is_repeated = last.is_retry and last.outcome in (INTERRUPTED, RUNNING)
         attempt.is_retry = last.commit == commit and (is_asked or is_repeated)
+        if is_asked:
+            attempt.is_asked = True
         attempt.earlier_failure = earlier_failure
         if last.outcome in (INTERRUPTED, RUNNING):
             attempt.interruptions = last.interruptions + (last.outcome == INTERRUPTED)
@@ -109,22 +114,28 @@ def with_commit(follow: StackFollow, number: int, commit: str, subject: str) -> 
     return changed
 
 
-def deployed(follow: StackFollow, revision: int, now: Timestamp) -> StackFollow:
+def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> StackFollow:
     """Return the follow as it is committed together with the deploy of its running attempt."""
     changed = copy_of(follow)
     _end(changed.attempt, DEPLOYED, "", now)
-    changed.attempt.revision = revision
+    changed.attempt.revision = commit.revision
+    changed.deployed.CopyFrom(commit)
+    changed.ClearField("accepts_missing")
     changed.may_overwrite = True
     return changed
 
 
-def ended(follow: StackFollow, report: FollowAttempt, now: Timestamp) -> StackFollow:
+def ended(follow: StackFollow, report: FollowAttempt, now: Timestamp, warnings: Sequence[str] = ()) -> StackFollow:
     """Return the follow after an attempt's process has ended. Its outcome counts only if it has not deployed."""
     changed = copy_of(follow)
     if is_running(follow, report.number):
         _end(changed.attempt, report.outcome, report.error, now)
     if follow.attempt.number == report.number:
         changed.attempt.log, changed.attempt.log_offset = report.log, report.log_offset
+        if changed.attempt.outcome == DEPLOYED:
+            changed.deployed.warnings[:] = [_line(warning, _MAX_ERROR) for warning in warnings[:_MAX_WARNINGS]]
+        elif changed.attempt.outcome == FAILED:
+            changed.ClearField("accepts_missing")
     return changed
 
 

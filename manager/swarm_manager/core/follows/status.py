@@ -1,15 +1,22 @@
 """How a follow is doing, for people."""
 
 from swarm_api.follow_state_pb2 import StackFollow
-from swarm_api.kinds import SERVICE, STACK, name_of, redacted
+from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of, redacted
 from swarm_api.objects_pb2 import StackRevision
 from swarm_api.stack_follows_pb2 import FollowStatus
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
+from swarm_manager.core.follows.inputs import warnings_of
 from swarm_manager.core.orchestrate.dependencies.conditions import has_fallen_back
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import SUCCEEDED, request_of
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
+    SUCCEEDED,
+    is_changed_by_hand,
+    last_that_worked,
+    request_of,
+)
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 
 _Judgement = tuple[FollowStatus.State.ValueType, str]
 
@@ -48,6 +55,17 @@ def _lacks_a_service(view: View, revision: StackRevision) -> bool:
     return any(view.named(SERVICE, spec.annotations.name) is None for spec in request_of(revision).services)
 
 
+def undeployed_commit(view: View, stack: str, latest: StackRevision) -> str | None:
+    """Return the commit that came after a working revision and could not be deployed, so left nothing to roll back."""
+    follow = view.named(STACK_FOLLOW, stack)
+    if follow is None or follow.suspended or latest.outcome != SUCCEEDED:
+        return None
+    attempt = follow.attempt
+    if attempt.outcome not in (FAILED, INTERRUPTED) or ns(attempt.ended_at) < ns(latest.created_at):
+        return None
+    return attempt.commit[:7]
+
+
 def resumption(stack: str) -> Remedy:
     """Return how to resume a suspended follow."""
     return Remedy(
@@ -73,7 +91,7 @@ def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
     attempt = follow.attempt
     commit = f"Commit {attempt.commit[:7]}"
     if attempt.outcome == FAILED:
-        return FollowStatus.STATE_FAILED, f"{commit} was not deployed. {attempt.error}"
+        return FollowStatus.STATE_FAILED, f"{commit} was not deployed. {attempt.error}{_what_serves(view, follow)}"
     if attempt.outcome == INTERRUPTED:
         return FollowStatus.STATE_UNREACHABLE, f"{commit} will be tried again. {attempt.error}"
     if attempt.outcome != DEPLOYED:
@@ -82,10 +100,26 @@ def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
     if revision is None:
         return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has changed the stack since."
     if revision.outcome == StackRevision.OUTCOME_FAILED:
-        return FollowStatus.STATE_FAILED, _in_service(view, commit, revision.failed_service)
+        return FollowStatus.STATE_FAILED, _in_service(view, commit, revision.failed_service) + _what_serves(
+            view, follow
+        )
     if revision.outcome == StackRevision.OUTCOME_UNFINISHED:
         return FollowStatus.STATE_UPDATING, f"{commit} is deployed, and its services are being updated."
-    return FollowStatus.STATE_CURRENT, f"The stack runs {short_commit(attempt)}."
+    caveat = ", with warnings that 'swarm-cli status' shows" if warnings_of(view, follow) else ""
+    return FollowStatus.STATE_CURRENT, f"The stack runs {short_commit(attempt)}{caveat}."
+
+
+def _what_serves(view: View, follow: StackFollow) -> str:
+    """Return a sentence to append to a failure. After a failed revision, some services may have its release."""
+    stack = view.named(STACK, name_of(follow))
+    if stack is None or (worked := last_that_worked(stack.history)) is None:
+        return ""
+    commit = follow.deployed.commit if follow.deployed.revision == worked.number else worked.commit
+    if not commit:
+        return ""
+    if worked.number == stack.history[0].number and not is_changed_by_hand(view, worked):
+        return f" The stack still runs {commit}."
+    return f" The last commit that worked is {commit}."
 
 
 def _in_service(view: View, commit: str, name: str) -> str:

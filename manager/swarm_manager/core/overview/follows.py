@@ -6,8 +6,10 @@ from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.stack_follows_pb2 import FollowStatus
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import is_active
+from swarm_manager.core.follows.inputs import warnings_of
 from swarm_manager.core.follows.status import failure_of, resumption, revision_of, status_of
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
@@ -19,7 +21,7 @@ _FAILED = "follow_failed"
 
 
 def follow_problems(view: View) -> Iterator[Finding]:
-    """Yield a problem for each failed commit, and for each repository that is not followed."""
+    """Yield a problem for each failed commit, for each with warnings, and for each repository that is not followed."""
     for follow in view.stack_follows.values():
         if follow.suspended and _runs(view, name_of(follow)):
             yield found(_suspension(follow), Scope(STACK.noun, name_of(follow)), follow.id)
@@ -32,6 +34,8 @@ def follow_problems(view: View) -> Iterator[Finding]:
             if status.state == FollowStatus.STATE_FAILED:
                 problems[-1].remedy.CopyFrom(status.remedy)
                 problems[-1].since.CopyFrom(follow.attempt.ended_at)
+        if warnings := warnings_of(view, follow):
+            problems.append(_with_warnings(follow, warnings))
         is_retrying = status.state == FollowStatus.STATE_DEPLOYING and follow.attempt.interruptions > 0
         if status.state == FollowStatus.STATE_UNREACHABLE or is_retrying:
             is_lasting = follow.HasField("fault") and not follow.fault.is_outage
@@ -46,6 +50,21 @@ def follow_problems(view: View) -> Iterator[Finding]:
         for problem in problems:
             problem.severity = SEVERITY_WARNING  # what ran before still runs
             yield found(problem, Scope(STACK.noun, stack), follow.id)
+
+
+def _with_warnings(follow: StackFollow, warnings: Sequence[str]) -> Problem:
+    stack = name_of(follow)
+    return Problem(
+        kind="follow_warnings",
+        title=f"Commit {follow.deployed.commit.partition(' ')[0]} of {stack} was deployed with warnings",
+        reason=" ".join(warnings),
+        remedy=Remedy(
+            action="Push a correction. If the cause has passed, have the commit checked again.",
+            cli=f"push a correction, or run 'swarm-cli stack sync {stack}' if the cause has passed",
+            rpc="SyncStack",
+            target=stack,
+        ),
+    )
 
 
 def _runs(view: View, stack: str) -> bool:

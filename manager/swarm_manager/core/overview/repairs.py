@@ -5,7 +5,7 @@ from functools import cached_property
 
 from swarm_api.alert_state_pb2 import Alert
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import STACK, name_of
+from swarm_api.kinds import STACK, STACK_FOLLOW, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.overview_pb2 import Problem, Repair
@@ -165,7 +165,10 @@ def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterat
     name = name_of(service)
     is_change_to_blame = problem.kind == "planning" or service.update_status.state == UpdateStatus.STATE_PAUSED
     if back := way_back(view, service):  # a service that went back alone might not fit the rest of its stack
-        yield _for(back.target, Repair.ACTION_ROLL_BACK_STACK)
+        rollback, follow = _for(back.target, Repair.ACTION_ROLL_BACK_STACK), view.named(STACK_FOLLOW, back.target)
+        if follow is not None and not follow.suspended:  # it would keep the correction from being deployed
+            rollback.is_last_resort = True
+        yield rollback
     elif is_change_to_blame and last_usable_spec(service) is not None:
         yield _for(name, Repair.ACTION_ROLL_BACK_SERVICE)
     # An update that waits for its migration is shown as paused too, but cannot be resumed.

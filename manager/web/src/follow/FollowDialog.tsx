@@ -80,7 +80,7 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
       />
       <Checkbox
         label="Overwrite the stack"
-        hint="Allows the first commit to change what was deployed by hand, and these settings to drop stored values."
+        hint="Allows the next commit to change a deploy by hand or to lack inputs, and these settings to drop stored values."
         value={overwrite}
         onChange={setOverwrite}
       />

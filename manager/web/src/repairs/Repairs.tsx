@@ -34,7 +34,7 @@ export function Repairs({ repairs }: { repairs: Repair[] }) {
 export function RepairButton({ repair, isLikeliest }: { repair: Repair; isLikeliest?: boolean }) {
   const offer = offerOf(repair);
   if (!offer || !may({ name: offer.rpc }, repair.owner || undefined)) return null;
-  const kind = isLikeliest ? "primary" : undefined;
+  const kind = isLikeliest && !repair.isLastResort ? "primary" : undefined;
   if (offer.href) {
     return (
       <Button small kind={kind} href={offer.href}>

@@ -16,7 +16,7 @@ from swarm_api.stack_follows_pb2 import FollowStackRequest, FollowStatus, GetSta
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import DeniedError
-from swarm_manager.git_checkout import CheckoutError, Head, Remote
+from swarm_manager.git_checkout import CheckoutError, Deployed, Head, Remote
 from swarm_manager.leader.branch_follower import BranchFollower
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller, attempt_caller
 from swarm_manager.rpc.permissions import SERVED
@@ -54,10 +54,11 @@ class Followed:
         people = _user("ann", "deployer"), _user("vera", "viewer")
         self.store = store or furnished(cluster(), node("n1"), *people, _secret("shop_token"), _secret("blog_token"))
         self.door = door_to(handlers_of(self.store, Sessions(lambda: 0.0), Reports(self.store)))
-        self.follower = BranchFollower(self.store, self._serve, self)
+        self.start_follower()
         self.head = "1"
         self.request_of = deploy_of
         self.broken: set[str] = set()  # commits that cannot be built
+        self.warnings: tuple[str, ...] = ()
         self.read_error: CheckoutError | None = None
         self.fetch_error: Exception | None = None
         self.asked: list[Remote] = []
@@ -65,6 +66,9 @@ class Followed:
         self.pause: Callable[[str], Awaitable[object]] = lambda _: asyncio.sleep(0)
         self.on_process: Callable[[Caller, str], object] = lambda _, __: None
         self._callers: dict[Path, Caller] = {}
+
+    def start_follower(self) -> None:
+        self.follower = BranchFollower(self.store, self._serve, self)
 
     @property
     def follow(self) -> StackFollow | None:
@@ -119,7 +123,7 @@ class Followed:
             raise self.read_error
         return Head(remote.branch or "main", head)
 
-    async def deploy_head(self, remote, stack, path, variables, serve, on_commit, on_output) -> None:
+    async def deploy_head(self, remote, stack, path, variables, serve, on_commit, on_output) -> Deployed:
         await self.pause("fetch")
         if self.fetch_error is not None:
             raise self.fetch_error
@@ -136,7 +140,9 @@ class Followed:
             self.on_process(self._callers[socket], commit)
             await self.pause("built")
             try:
-                await self.call("DeployStack", self.request_of(commit, stack), self._callers[socket])
+                reply = await self.call("DeployStack", self.request_of(commit, stack), self._callers[socket])
             except StatusError as error:
                 raise CheckoutError(str(error), is_outage=error.code.name == "UNAVAILABLE") from None
+            on_output("".join(f"{note}\n" for note in reply.notes))
             await self.pause("deployed")
+        return Deployed(commit, f"Subject of {commit}", is_changed=True, warnings=self.warnings)

@@ -30,6 +30,11 @@ class Simulation:
         self.processes = []
         self.work: dict[asyncio.Task[None], int] = {}  # with the term of its leader
         self.is_stopped = False
+        self.incomplete: set[str] = set()  # commits that newly lack a variable
+        self.shop.request_of = self._request_of
+
+    def _request_of(self, commit: str, stack: str = "shop"):
+        return deploy_of(commit, stack, missing_inputs={"variables": ["NEW"] if commit in self.incomplete else []})
 
     async def _pause(self, _: str) -> None:
         self.paused.append(asyncio.get_running_loop().create_future())
@@ -56,9 +61,12 @@ class Simulation:
         self.shop.head = str(int(self.shop.head) + 1)
         if self.random.random() < 0.25:
             self.shop.broken.add(self.shop.head)
+        elif self.shop.version and self.random.random() < 0.25:
+            self.incomplete.add(self.shop.head)
 
     async def fail_over(self) -> None:
         self.shop.store.term += 1
+        self.shop.start_follower()  # on another machine, so former leaders' attempts take none of its turns
 
     async def fail_over_within_a_commit(self) -> None:
         self.shop.store.failures.append(OutcomeUnknownError("The leader was lost."))
@@ -70,7 +78,7 @@ class Simulation:
         if self.processes:
             who, commit = self.random.choice(self.processes[-3:])
             with contextlib.suppress(StatusError):
-                await self.shop.call("DeployStack", deploy_of(commit), who)
+                await self.shop.call("DeployStack", self._request_of(commit), who)
 
     async def stop_or_resume(self) -> None:
         if self.is_stopped:
@@ -108,6 +116,7 @@ async def test_no_commit_is_lost_and_none_replaces_a_newer_one(seed):
         was_stopped, services = simulation.is_stopped, shop.store.snapshot.services
         await step()
         assert int(shop.version or 0) >= newest
+        assert shop.version not in simulation.incomplete
         newest = int(shop.version or 0)
         if was_stopped:
             assert shop.store.snapshot.services is services
@@ -115,7 +124,7 @@ async def test_no_commit_is_lost_and_none_replaces_a_newer_one(seed):
         await shop.sync()
     await simulation.finish()
     assert shop.follow.attempt.commit == shop.head
-    if shop.head not in shop.broken:
+    if shop.head not in shop.broken | simulation.incomplete:
         assert shop.version == shop.head
     fetched = list(shop.fetched)
     await shop.poll()

@@ -109,8 +109,10 @@ def way_back(view: View, service: Service) -> Remedy | None:
     if follow is None or follow.suspended:
         action, cli = f"{action}, or deploy a corrected version.", f"{cli}, or deploy a corrected version"
     else:
-        action = f"{action}, which stops further commits from being deployed. Or just push a correction."
-        cli = f"push a correction, or {cli}, which stops further commits from being deployed"
+        target = f"revision {worked.number}" + (f" ({worked.commit.partition(' ')[0]})" if worked.commit else "")
+        cost = "which stops further commits from being deployed"
+        action = f"Push a correction. Or roll the stack {name} back to {target}, {cost}."
+        cli = f"push a correction, or go back to {target} with 'swarm-cli stack rollback {name}', {cost}"
     return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
 
 

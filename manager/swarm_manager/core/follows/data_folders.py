@@ -1,0 +1,28 @@
+"""Lets a followed service that is not root write `./data`, for which git records no owner."""
+
+from swarm_api.kinds import SERVICE
+from swarm_api.spec._owners import numeric_owner
+from swarm_api.spec.project_folders import is_folder_volume
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
+from swarm_api.types_pb2 import FileTarget, Mount
+
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def with_writable_folders(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with an owner for the volume of each empty folder. No task is replaced only for that."""
+    changed, known = copy_of(spec), view.named(SERVICE, spec.annotations.name)
+    new, old = changed.task.container, ContainerSpec() if known is None else known.spec.task.container
+    if new.user.partition(":")[0] in ("0", "root"):
+        return changed
+    uid, gid = numeric_owner(new.user) or (0, 0)
+    owner = FileTarget(uid=str(uid), gid=str(gid), mode=0o755 if uid else 0o777)  # else only the image knows the user
+    keeps_image = (old.image, old.image_pin) == (new.image, new.image_pin)
+    earlier = old.mounts if old.user == new.user else ()
+    settled = {mount.source for mount in earlier if keeps_image or mount.HasField("volume_owner")}
+    for mount in new.mounts:
+        is_folder = mount.type == Mount.TYPE_VOLUME and is_folder_volume(mount.source)
+        if is_folder and not (mount.read_only or mount.volume_no_copy or mount.source in settled):
+            mount.volume_owner.CopyFrom(owner)
+    return changed
