@@ -206,7 +206,7 @@ Global___MissingInputs: _TypeAlias = MissingInputs  # noqa: Y015
 
 @_typing.final
 class DeployedCommit(_message.Message):
-    """What a person should know of a commit that was deployed while nobody watched."""
+    """What a person should know of a commit that was deployed while no one watched."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
