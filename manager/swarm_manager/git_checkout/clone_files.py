@@ -53,7 +53,7 @@ class CloneFiles(DiskFiles):
             return
         if not self._variables:
             raise CheckoutError(
-                f"The commit lacks the env file {path}; give its variables to the follow with --env-file."
+                f"The commit lacks the env file {path}; add its variables to the settings of the follow."
             )
         self._stand_ins[Path(os.path.normpath(self._folder / path))] = _env_file(self._variables)
 

@@ -59,7 +59,7 @@ async def test_a_variable_holds_the_commit_and_the_given_ones_stand_in_for_requi
     more = "services: {more: {image: web, env_file: [{path: local.env, required: false}]}}"
     commit = server.commit({"compose.yaml": compose, "more.yaml": more})
     attempt = Attempt()
-    with pytest.raises(CheckoutError, match="--env-file"):
+    with pytest.raises(CheckoutError, match="lacks the env file"):
         await attempt.run(over_https(server))
     await attempt.run(over_https(server), variables={"PASSWORD": "hush"})
     containers = [spec.task.container for spec in attempt.requests[-1].services]

@@ -54,7 +54,13 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     if consents or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
     if missing := " ".join(describe_missing(request.name, newly_missing(view, follow, request))):
-        raise RefusedError(f"{missing} 'swarm-cli stack follow {request.name} --overwrite' deploys it as it is.")
+        raise RefusedError(
+            missing.removesuffix("."),
+            Remedy(
+                action="Supply that, or allow the follow to overwrite the stack.",
+                cli=f"or deploy the commit as it is with 'swarm-cli stack follow {request.name} --overwrite'",
+            ),
+        )
 
 
 def refuse_takeover(view: View, changes: Iterable[StackChange]) -> None:
