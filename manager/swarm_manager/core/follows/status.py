@@ -100,9 +100,8 @@ def _of_attempt(view: View, follow: StackFollow) -> _Judgement:
     if revision is None:
         return FollowStatus.STATE_CURRENT, f"{commit} was deployed, and a person has changed the stack since."
     if revision.outcome == StackRevision.OUTCOME_FAILED:
-        return FollowStatus.STATE_FAILED, _in_service(view, commit, revision.failed_service) + _what_serves(
-            view, follow
-        )
+        failure = _in_service(view, commit, revision.failed_service)
+        return FollowStatus.STATE_FAILED, failure + _what_serves(view, follow)
     if revision.outcome == StackRevision.OUTCOME_UNFINISHED:
         return FollowStatus.STATE_UPDATING, f"{commit} is deployed, and its services are being updated."
     caveat = ", with warnings that 'swarm-cli status' shows" if warnings_of(view, follow) else ""

@@ -72,7 +72,7 @@ class Verdict(NamedTuple):
 
     @property
     def state(self) -> ServiceProgress.Verdict.ValueType:
-        """What clients are told. Exit codes follow from it."""
+        """What clients receive. Exit codes follow from it."""
         return STATE_OF_CAUSE[self.cause]
 
     @property
@@ -87,7 +87,7 @@ class Verdict(NamedTuple):
 
     @property
     def has_failed(self) -> bool:
-        """Whether the present spec has failed, also while its slots fall back. A user's pause alone is no failure."""
+        """Whether the present spec has failed, also while its slots fall back. A user's pause is not a failure."""
         view, service = self.census.view, self.census.service
         if self.is_done:
             return False

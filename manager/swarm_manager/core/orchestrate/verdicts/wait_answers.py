@@ -1,4 +1,4 @@
-"""What a client that waits for a service is told: the verdict on its write, with advice."""
+"""What a client that waits for a service receives: the verdict on its write, with advice."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -48,7 +48,7 @@ def answer_to(wait: Wait, view: View, service: Service, now_ns: int) -> ServiceP
     if verdict.state == report.VERDICT_WAITING and (failure := latest_failure(view, service)):
         report.latest_failure = failure
         report.dead_end = verdict.is_dead_end(wait.since)
-    # A success is told one plan later, so that the user's next command does not find what the deploy has removed.
+    # A success is sent one plan later, so that the user's next command does not find what the deploy has removed.
     if verdict.state == report.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, wait.stable_ns):
         report.verdict = report.VERDICT_WAITING
         report.reason = "what it replaces is about to be removed"
