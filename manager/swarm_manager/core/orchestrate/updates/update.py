@@ -27,6 +27,7 @@ from swarm_manager.core.orchestrate.dependencies.missing_images import rolled_ba
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget
+from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
@@ -39,13 +40,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
-from swarm_manager.core.orchestrate.updates.update_failures import (
-    data_at_stake,
-    error_of,
-    fall_back,
-    fallen_dependency,
-    monitored_since_ns,
-)
+from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake, error_of, fall_back, fallen_dependency
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import outgoing_task

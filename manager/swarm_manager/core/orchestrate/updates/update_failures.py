@@ -20,21 +20,22 @@ from swarm_api.spec.templates import TemplateError, expand
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, UpdateConfig
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
 
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.dependencies.conditions import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
+from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, has_fallback, new_fallback
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_assigned, is_proven, proven_since_ns, was_proven
+from swarm_manager.core.state.objects import is_assigned, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.times import ns
 
 
 def is_of_update(reconciler: ServiceReconciler, task: Task) -> bool:
@@ -57,13 +58,6 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     if has_unpromoted_canary(reconciler.service) and is_failure(task.status) and not task.status.interrupted:
         return True
     return not was_proven(task) or failed_ns - monitored_since_ns(task) <= monitor_ns(reconciler.service)
-
-
-def monitored_since_ns(task: Task) -> int:
-    """Return from when on `monitor` counts. Early health checks bring a task's traffic forward, but not that."""
-    proven_ns = proven_since_ns(task)
-    started_ns = next((ns(one.since) for one in task.status.states if one.state == TASK_STATE_STARTING), proven_ns)
-    return max(proven_ns, started_ns + seconds_ns(task.status.container.usual_first_check_ms / 1000))
 
 
 def error_of(task: Task) -> str:

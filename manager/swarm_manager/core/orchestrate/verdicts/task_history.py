@@ -10,11 +10,11 @@ from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.renames import renamed_from
+from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS, probation_ns
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.update_failures import monitored_since_ns
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import awaits_proof, is_live, proven_since_ns, was_proven
