@@ -10,7 +10,7 @@ from pathlib import Path
 from distribution.release import ReleaseError
 
 ARCHITECTURES = ("amd64", "arm64")
-DATA_MODES = ("releases", "backups", "containers", "plain", "replicas", "budgets")
+DATA_MODES = ("releases", "backups", "containers", "plain", "stacks", "replicas", "budgets")
 #: Arguments that shorten a file soak_NAME.py. The other files play each of their cases once.
 _SHORTENED = {"kernels": ("-k", "bookworm or not test_networks")}
 #: Left over in a shell, variables that begin like these would change what the tests prove.
