@@ -127,3 +127,17 @@ def test_so_can_it_be_updated_unless_its_last_release_came_with_the_failed_one(s
     stack.settle()
     assert stack.tasks_with(runs)
     assert stack.has_converged("s_front") == (runs == "newer:80")
+
+
+def test_a_worker_without_ports_waits_whatever_its_command_begins_with(stack):
+    def services(image):
+        api = {"image": image, "command": "npm start", "ports": ["8000:80"]}
+        return {"api": api, "worker": {"image": image, "command": "npm run worker", "depends_on": ["api"]}}
+
+    stack.up(services("app:1"))
+    stack.listen("app:1", 80, service="s_api")
+    stack.worker.stuck.add("app:2")
+    stack.up(services("app:2"))
+    stack.listen("app:2", service="s_api")
+    stack.settle()
+    assert [task.service_annotations.name for task in stack.tasks_with("app:1")] == ["s_worker"]

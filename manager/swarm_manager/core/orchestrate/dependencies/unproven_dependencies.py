@@ -75,8 +75,10 @@ def _are_cluster_peers(view: View, needed: Service, service: Service, old: Task)
     if _program(service.spec.task) != _program(needed.spec.task) or _exposure(service) > _exposure(needed):
         return False
     own_ports = set(old.status.container.sockets.ports)
+    if not own_ports:  # no member can call it, unless they speak only UDP
+        return _command(service.spec.task) == _command(needed.spec.task)
     its_ports = {port for task in view.tasks_of_service(needed.id).values() for port in task.proof.before.ports}
-    return not own_ports or not own_ports.isdisjoint(its_ports)
+    return not own_ports.isdisjoint(its_ports)
 
 
 def _exposure(service: Service) -> tuple[bool, bool]:
@@ -84,8 +86,11 @@ def _exposure(service: Service) -> tuple[bool, bool]:
 
 
 def _program(spec: TaskSpec) -> list[str]:
-    words = [*spec.container.command, *spec.container.args]
-    return [spec.container.image, *words[:1]]
+    return [spec.container.image, *_command(spec)[:1]]
+
+
+def _command(spec: TaskSpec) -> list[str]:
+    return [*spec.container.command, *spec.container.args]
 
 
 def _gains_names(service: Service, old: Task) -> bool:
