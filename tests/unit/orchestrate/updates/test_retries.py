@@ -70,3 +70,22 @@ def test_a_command_does_not_end_a_users_pause(stack):
     stack.end_task(start_command(stack), TASK_STATE_COMPLETE)
     stack.settle()
     assert stack.at_port(8080) == {"old"}
+
+
+@pytest.mark.parametrize("image", ["crashes:81", "new:81"], ids=["crashed too", "fell back with it"])
+def test_so_is_the_rest_of_its_deploy(stack, image):
+    stack.worker.broken_images["crashes:81"] = TASK_STATE_FAILED
+    del stack.worker.broken_images["crashes:80"]
+    stack.up({"web": {"image": "old:1"}, "jobs": {"image": "old:81", "depends_on": ["web"]}})
+    stack.deploy({"web": {"image": "app:2"}, "jobs": {"image": image, "depends_on": ["web"]}})
+    stack.run(2)
+    stack.end_task(*stack.tasks_with("app:2"))
+    stack.settle()
+    assert stack.tasks_with("old:81")
+    stack.worker.broken_images.clear()
+    stack.request(CreateServiceRequest(spec=one_off_spec(stack.service("s_web").spec, RunStart(command=["migrate"]))))
+    stack.run(1)
+    stack.end_task(*stack.tasks_with("app:2"), TASK_STATE_COMPLETE)
+    stack.settle()
+    assert stack.tasks_with(image)
+    assert stack.has_converged("s_jobs")

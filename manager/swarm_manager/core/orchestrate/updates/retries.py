@@ -15,7 +15,8 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.state.derived import Lookup
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of, is_live, stack_of, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -79,19 +80,35 @@ def resumed_with_image(view: View, arrived: AwaitedImage, at: Timestamp) -> Serv
 
 
 def retry_after_command(txn: PlanningTransaction, one_off: Service) -> None:
-    """Resume the update of a release that has crashed, if a user's command has just succeeded with that release.
+    """Resume the updates of a release that has crashed, if a user's command has just succeeded with that release.
 
-    Example: `up -d && run web migrate`, where the new `web` exits until its database is migrated.
+    Example: `up -d && run web migrate`, where the new `web` and its `worker` exit until their database is migrated.
     """
-    service = txn.named(SERVICE, name_of(one_off).rpartition("_run_")[0])
-    if service is None or not (_may_resume_by_itself(service) and can_retry(txn, service)):
+    if not any(task.status.state == TASK_STATE_COMPLETE for task in txn.tasks_of_service(one_off.id).values()):
         return
-    status = service.update_status
-    if ns(one_off.meta.created_at) <= max(ns(status.started_at), ns(status.resumed_at)):
-        return
-    has_succeeded = any(task.status.state == TASK_STATE_COMPLETE for task in txn.tasks_of_service(one_off.id).values())
-    tried = filterfalse(outdated_test(txn, service), txn.tasks_of_service(service.id).values())
-    if has_succeeded and any(task.status.state == TASK_STATE_FAILED for task in tried):
-        resumed = copy_of(service)
-        resume(resumed.update_status, "update resumed, because a command has succeeded with its release", txn.now)
-        txn.put(SERVICE.number, resumed)
+    for service in _of_same_release(txn, one_off):
+        status = service.update_status
+        is_news = ns(one_off.meta.created_at) > max(ns(status.started_at), ns(status.resumed_at))
+        if is_news and _may_resume_by_itself(service) and can_retry(txn, service) and _has_run_and_ended(txn, service):
+            resumed = copy_of(service)
+            resume(resumed.update_status, "update resumed, because a command has succeeded with its release", txn.now)
+            txn.put(SERVICE.number, resumed)
+
+
+def _of_same_release(view: View, one_off: Service) -> list[Service]:
+    """Return the services of the command's stack that have its image, or were changed together with its service."""
+    origin = view.named(SERVICE, name_of(one_off).rpartition("_run_")[0])
+    if not stack_of(one_off):
+        return [origin] if origin else []
+    return [
+        member
+        for member in members_of(view, SERVICE, stack_of(one_off))
+        if member.spec.task.container.image == one_off.spec.task.container.image
+        or (origin is not None and member.spec_version == origin.spec_version)
+    ]
+
+
+def _has_run_and_ended(view: View, service: Service) -> bool:
+    """Say whether the new release has crashed, or has worked until it fell back with a dependency."""
+    tried = filterfalse(outdated_test(view, service), view.tasks_of_service(service.id).values())
+    return any(task.status.state == TASK_STATE_FAILED or (was_proven(task) and not is_wanted(task)) for task in tried)
