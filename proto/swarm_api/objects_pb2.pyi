@@ -1016,6 +1016,7 @@ class TaskStatus(_message.Message):
     ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     IMAGE_REFUSED_FIELD_NUMBER: _builtins.int
+    PULL_FAILED_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -1039,6 +1040,8 @@ class TaskStatus(_message.Message):
     """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts, and by workers of 0.2."""
     image_refused: _builtins.bool
     """REJECTED: no node has its image, and its registry lacks it or wants a login"""
+    pull_failed: _builtins.bool
+    """REJECTED: its image could not be pulled, for that or any other reason"""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1083,17 +1086,22 @@ class TaskStatus(_message.Message):
         roll_call_ns: _builtins.int | None = ...,
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
         image_refused: _builtins.bool | None = ...,
+        pull_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_roll_call_ns", b"_roll_call_ns", "container", b"container", "image_refused", b"image_refused", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "container", b"container", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__image_refused: _TypeAlias = _typing.Literal["image_refused"]  # noqa: Y015
     _WhichOneofArgType__image_refused: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused"]  # noqa: Y015
+    _WhichOneofReturnType__pull_failed: _TypeAlias = _typing.Literal["pull_failed"]  # noqa: Y015
+    _WhichOneofArgType__pull_failed: _TypeAlias = _typing.Literal["_pull_failed", b"_pull_failed"]  # noqa: Y015
     _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__image_refused) -> _WhichOneofReturnType__image_refused | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__pull_failed) -> _WhichOneofReturnType__pull_failed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__roll_call_ns) -> _WhichOneofReturnType__roll_call_ns | None: ...
 
@@ -3246,6 +3254,26 @@ class Volume(_message.Message):
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+        @_typing.final
+        class ProvenIdsEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         NODE_ID_FIELD_NUMBER: _builtins.int
         USERS_FIELD_NUMBER: _builtins.int
         CREATED_AT_FIELD_NUMBER: _builtins.int
@@ -3257,6 +3285,7 @@ class Volume(_message.Message):
         IS_WRITTEN_FIELD_NUMBER: _builtins.int
         HOSTNAMES_FIELD_NUMBER: _builtins.int
         HAS_RESTORED_HOSTNAMES_FIELD_NUMBER: _builtins.int
+        PROVEN_IDS_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -3281,6 +3310,10 @@ class Volume(_message.Message):
         def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
             """of the tasks that write them, by SERVICE/SLOT"""
 
+        @_builtins.property
+        def proven_ids(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+            """the `id` with which a task has passed its health check, by SERVICE/SLOT"""
+
         def __init__(
             self,
             *,
@@ -3295,10 +3328,11 @@ class Volume(_message.Message):
             is_written: _builtins.bool = ...,
             hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
             has_restored_hostnames: _builtins.bool = ...,
+            proven_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,7 +22,7 @@ from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import PinCopy, ProvideImage, no_copy, only_pull
-from swarm_worker.tasks.runtime import UnavailableError
+from swarm_worker.tasks.runtime import RegistryBusyError, UnavailableError
 
 from tests.programs import gives_files_away
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork, FilesOnDisk
@@ -237,6 +237,27 @@ async def test_a_missing_image_rejects_the_task_with_the_reason(
         worker.assign(task)
         await until(lambda: worker.state() == TaskState.TASK_STATE_REJECTED)
         assert worker.error() == why
+
+
+@pytest.mark.parametrize(
+    ("busy_answers", "end"), [(2, TaskState.TASK_STATE_RUNNING), (3, TaskState.TASK_STATE_REJECTED)]
+)
+async def test_a_task_waits_a_while_for_a_busy_registry(tmp_path, monkeypatch, busy_answers, end):
+    errors = [RegistryBusyError("too many requests")] * busy_answers
+
+    def pull(image, *_):
+        if errors:
+            raise errors.pop()
+        worker.engine.images.add(image)
+
+    monkeypatch.setattr("swarm_worker.tasks.busy_registries._PAUSES_S", (0, 0))
+    async with at_work(tmp_path) as worker:
+        monkeypatch.setattr(worker.engine, "pull", pull)
+        task = make_task()
+        task.spec.container.image = "web:1"
+        worker.assign(task)
+        await until(lambda: worker.state() == end)
+        assert not errors
 
 
 async def test_a_failed_pull_does_not_deny_an_image_that_is_there(tmp_path: Path) -> None:

@@ -162,6 +162,7 @@ class StepRefused:
     step: Step
     error: str
     is_image_refused: bool = False
+    has_pull_failed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -269,6 +269,7 @@ class Machine:
             return self._plan([event.task_id])
         state = TaskState.TASK_STATE_REJECTED if event.step is Step.PREPARE else TaskState.TASK_STATE_FAILED
         record.image_refused = event.is_image_refused
+        record.pull_failed = event.has_pull_failed
         record.advance(state, "refused by the engine", event.error)
         return self._plan([event.task_id])
 

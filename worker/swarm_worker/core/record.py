@@ -86,6 +86,7 @@ class TaskRecord:
     followed_orders: FolderOrders | None = None  # those with which its files last went into its folders
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
+    pull_failed: bool = False
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
@@ -200,6 +201,8 @@ class TaskRecord:
         status.disconnected = self.disconnected
         if self.image_refused:
             status.image_refused = True
+        if self.pull_failed:
+            status.pull_failed = True
         if self.unlisted_container_id:
             status.container.container_id = self.unlisted_container_id
         if self.state in (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING):

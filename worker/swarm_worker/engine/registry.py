@@ -33,6 +33,7 @@ from swarm_worker.tasks.runtime import (
     ImageRefusedError,
     NotFoundError,
     RefusedError,
+    RegistryBusyError,
     UnavailableError,
     layers_progress,
 )
@@ -50,10 +51,6 @@ _ABSENCE = re.compile(r"manifest unknown|name unknown|: not found$|no matching m
 
 T = TypeVar("T")
 Auth = dict[str, str]  # empty: no login
-
-
-class RegistryBusyError(RefusedError):
-    """A registry has answered that it cannot serve now, which says nothing about the image."""
 
 
 def pull(

@@ -23,7 +23,7 @@ from swarm_worker.images.download import Progress
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.manager_link.channels import reason_of
-from swarm_worker.tasks.runtime import EngineError, ImageRefusedError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import EngineError, ImageRefusedError, PullFailedError, RefusedError, UnavailableError
 
 UNCONFIRMED_TIMEOUT_S = 300.0
 _SEARCHES = 2  # of each kind: offers end with the manager that arranged them, and a lost node is not down at once
@@ -72,7 +72,7 @@ class Supply:
                 try:
                     await self._images.adopt_pulled(self._name, pull)
                 except RefusedError as error:
-                    refusal, is_final = str(error).rstrip("."), isinstance(error, ImageRefusedError)
+                    refusal, kind = str(error).rstrip("."), type(error)
                     break
                 return
         enough = FindImageResponse.TRUST_WORKERS if trusts_workers else FindImageResponse.TRUST_FULL
@@ -80,10 +80,11 @@ class Supply:
             async with self._found(everywhere=True) as found:
                 if not found.id:
                     break
-                is_final = False  # a node has it
+                if kind is ImageRefusedError:
+                    kind = PullFailedError  # a node has it
                 if found.trust >= enough and await self._take(found):
                     return
-        raise (ImageRefusedError if is_final else RefusedError)(f"{refusal}; {self._outcome}")
+        raise kind(f"{refusal}; {self._outcome}")
 
     async def _take(self, found: FindImageResponse) -> bool:
         """Fetch what was found, and name it; whether the image is here now."""

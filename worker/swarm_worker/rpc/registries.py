@@ -16,7 +16,7 @@ from swarm_api.registries_pb2 import (
 from swarm_worker.engine import registry
 from swarm_worker.engine.calls import images
 from swarm_worker.rpc.base import ContainerRpcs
-from swarm_worker.tasks.runtime import EngineError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import EngineError, RefusedError, RegistryBusyError, UnavailableError
 
 _THREADS = ThreadPoolExecutor(8, "registry")  # a slow registry must not hold the event loop's own
 
@@ -49,7 +49,7 @@ class RegistryRpcs(ContainerRpcs):
                 await self._images.adopt(pinned_name(image, digest))
         except RefusedError as error:
             # A deploy takes a refusal to mean that the image is nowhere.
-            is_passing = isinstance(error, registry.RegistryBusyError) and not request.pull
+            is_passing = isinstance(error, RegistryBusyError) and not request.pull
             raise (UnavailableError if is_passing else RefusedError)(
                 f"The image {image} cannot be pulled: {error}"
             ) from error

@@ -37,6 +37,7 @@ from swarm_worker.core.events import (
     StepRefused,
 )
 from swarm_worker.tasks.binds import provide_sources, refuse_detours
+from swarm_worker.tasks.busy_registries import outlast_busy_registry
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes, without_unfilled_volumes
 from swarm_worker.tasks.resolv_conf import node_domains, resolv_conf
@@ -46,6 +47,7 @@ from swarm_worker.tasks.runtime import (
     ImageMissingError,
     ImageRefusedError,
     NotFoundError,
+    PullFailedError,
     RefusedError,
     Runtime,
     UnavailableError,
@@ -236,7 +238,8 @@ class TaskExecutor:
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)
-            await self._provide_by_pull(spec.image, pull, functools.partial(self._report_fetch, [task.id]))
+            progress = functools.partial(self._report_fetch, [task.id])
+            await outlast_busy_registry(lambda: self._provide_by_pull(spec.image, pull, progress), progress)
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
@@ -275,7 +278,7 @@ class TaskExecutor:
                 await self._pull_by_tag(waiting, spec, refusal)
 
         if key not in self._providing:
-            self._providing[key] = (asyncio.ensure_future(obtain()), [])
+            self._providing[key] = (asyncio.ensure_future(outlast_busy_registry(obtain, progress)), [])
             self._providing[key][0].add_done_callback(lambda _: self._providing.pop(key))
         work, waiting = self._providing[key]
         waiting.append(task.id)
@@ -407,7 +410,7 @@ class TaskExecutor:
         except EngineError as error:
             is_here = await self._run_in(self._starts, self._runtime.has_image, image)  # with the policy `always`
             reason = f"image {image} {'' if is_here else 'is not on this node and '}could not be pulled: {error}"
-            raise (ImageRefusedError if isinstance(error, ImageRefusedError) else RefusedError)(reason) from error
+            raise (type(error) if isinstance(error, PullFailedError) else PullFailedError)(reason) from error
         for task_id in task_ids:
             self._post(PullAdvanced(task_id, is_complete=True))
 
@@ -452,8 +455,11 @@ async def _outcome(task_id: str, step: Step, work: Awaitable[Container | DataFou
         result = await work
     except UnavailableError as error:
         return StepDeferred(task_id, step, str(error))
+    except PullFailedError as error:
+        is_final = isinstance(error, ImageRefusedError)
+        return StepRefused(task_id, step, str(error), is_image_refused=is_final, has_pull_failed=True)
     except EngineError as error:
-        return StepRefused(task_id, step, str(error), is_image_refused=isinstance(error, ImageRefusedError))
+        return StepRefused(task_id, step, str(error))
     except OSError as error:
         return StepRefused(task_id, step, f"the node failed: {error}")
     return result if isinstance(result, DataFound) else StepDone(task_id, step, result)

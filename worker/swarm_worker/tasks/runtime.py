@@ -67,7 +67,15 @@ class RefusedError(EngineError):
     """The engine refuses, and would refuse again."""
 
 
-class ImageRefusedError(RefusedError):
+class PullFailedError(RefusedError):
+    """An image could not be pulled."""
+
+
+class RegistryBusyError(PullFailedError):
+    """A registry has answered that it cannot serve now, which says nothing about the image."""
+
+
+class ImageRefusedError(PullFailedError):
     """The image's registry has answered that it lacks the image, or wants another login; or it may not be asked."""
 
 

@@ -181,7 +181,8 @@ class Update:
             set_update_status(self._reconciler, UpdateStatus.STATE_ROLLBACK_PAUSED, f"rollback paused: {reason}")
         else:
             set_update_status(self._reconciler, UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
-            if all(task.status.image_refused for task in failed) and not self._status.was_resumed_for_image:
+            lacks_image = all(task.status.image_refused or task.status.pull_failed for task in failed)
+            if lacks_image and not self._status.was_resumed_for_image:
                 self._await_image()
         return True
 
