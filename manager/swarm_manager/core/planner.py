@@ -33,6 +33,7 @@ from swarm_manager.core.orchestrate.removals.retiring import retire
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import with_restored_volumes
 from swarm_manager.core.orchestrate.slot_data.hostnames import give_hostnames
+from swarm_manager.core.orchestrate.slot_data.proven_copies import give_proven_mounts
 from swarm_manager.core.orchestrate.slot_data.recreation import recreate_lost_replicas
 from swarm_manager.core.orchestrate.slots.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
@@ -155,6 +156,7 @@ def plan(
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
     give_hostnames(txn, assigned)
+    give_proven_mounts(txn, assigned)
     give_folder_orders(txn, scope.services | {task.service_id for task in assigned}, covers)
     charge_plan(txn, scope.services)
     retire(txn, covers)

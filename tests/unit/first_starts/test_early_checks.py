@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.objects_pb2 import Task
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, Mount
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_STARTING, Mount
 from swarm_manager.core.orchestrate.slots.early_checks import mounts_proven_by
 from swarm_manager.core.state.status import merge_reports
 from swarm_worker.core.early_checks import early_pause_s
@@ -95,3 +95,23 @@ def test_a_release_reaches_its_second_slot_no_sooner_for_early_checks() -> None:
     assert len(new_tasks()) == 1
     cluster.run(20)
     assert len(new_tasks()) == 2
+
+
+@pytest.mark.parametrize("has_passed", [True, False])
+def test_the_data_remember_a_passed_check_when_their_slot_has_no_task_left(has_passed: bool) -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.workers["n1"].stuck.add("app:1")
+    cluster.create(spec_with("data"))
+    cluster.run(5)
+    (first,) = cluster.tasks("db")
+    news = report(first.id, TASK_STATE_RUNNING if has_passed else TASK_STATE_STARTING)
+    news.status.container.pid = 7
+    news.status.container.sockets.SetInParent()
+    cluster.commit(merge_reports(cluster.snapshot, "n1", [news], cluster.now))
+    cluster.run(5)
+    cluster.set_spec("db", spec_with("data", 0))
+    cluster.run(30)
+    assert not cluster.tasks("db")
+    cluster.set_spec("db", spec_with("data"))
+    cluster.run(5)
+    assert is_early(*cluster.tasks("db")) == has_passed

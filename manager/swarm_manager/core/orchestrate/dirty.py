@@ -47,6 +47,7 @@ from swarm_manager.core.data.project_folders import services_with
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.slot_data.hostnames import has_unrecorded_hostname
+from swarm_manager.core.orchestrate.slot_data.proven_copies import has_unrecorded_proof
 from swarm_manager.core.orchestrate.slots.rebalance import wants_moves
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.volumes.found_data import awaits_judgement
@@ -190,7 +191,7 @@ def _only_starts(event: Event, view: View) -> bool:
     if new.status.state < TASK_STATE_STARTING:
         may_await_data = new.desired_state == TASK_STATE_READY and bool(new.spec.container.mounts)
         return new.status.state < TASK_STATE_READY or not (new.turn or new.predecessors or may_await_data)
-    return not (_concerns_proofs(old, new, view) or _is_waited_for(new, view))
+    return not (_concerns_proofs(old, new, view) or _is_waited_for(new, view) or has_unrecorded_proof(view, new))
 
 
 def _concerns_proofs(old: Task, new: Task, view: View) -> bool:

@@ -24,6 +24,7 @@ from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import keep_anon
 from swarm_manager.core.orchestrate.slot_data.claims import adopt_folders, record_claims, release_folders
 from swarm_manager.core.orchestrate.slot_data.hostnames import record_hostnames
 from swarm_manager.core.orchestrate.slot_data.project_folders import keep_project_folders
+from swarm_manager.core.orchestrate.slot_data.proven_copies import record_proven_copies
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
@@ -47,6 +48,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     keep_project_folders(txn, service_id)
     record_claims(txn, service_id)
     record_hostnames(txn, service_id)
+    record_proven_copies(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
         adopt_folders(txn, service)

@@ -16,20 +16,18 @@ from itertools import count
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME
 from swarm_api.node_claims import machine_hostname
-from swarm_api.objects_pb2 import Node, Task, Volume
+from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.host_paths import canonical, folder_of, is_below
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.spec.written_data import is_local, written_data
+from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_standalone, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, Mount
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.data.claims import Claim, claim_of, has_claim, parse_claim
-from swarm_manager.core.data.copies import Copy, copy_on
+from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.mounts import kept_folder, writes_folder
-from swarm_manager.core.data.template_values import values_on
+from swarm_manager.core.orchestrate.slot_data.written_copies import replace_copy, writes_copy, written_copies
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, has_started, is_live
@@ -81,16 +79,10 @@ def next_hostname(view: View, task: Task, source_node_id: str, restored: Sequenc
 
 def _keeps_hostname(task: Task) -> bool:
     spec = task.spec
-    if not any(map(_has_data, spec.container.mounts)) or task.of_job or spec.one_off or is_standalone(task):
+    if not any(map(writes_copy, spec.container.mounts)) or task.of_job or spec.one_off or is_standalone(task):
         return False
     is_on_host = spec.container.uts_mode or any(attachment.target == "host" for attachment in spec.networks)
     return not (spec.container.hostname or is_on_host or shared_service(spec) or _reaches_engine(spec))
-
-
-def _has_data(mount: Mount) -> bool:
-    if mount.type == Mount.TYPE_BIND:
-        return bool(kept_folder(mount)) and writes_folder(mount)
-    return is_local(mount) and not mount.read_only
 
 
 def _reaches_engine(spec: TaskSpec) -> bool:
@@ -121,15 +113,7 @@ def _latest_named(view: View, service_id: str) -> dict[SlotKey, Task]:
 
 
 def _copies_of(view: View, task: Task, node_id: str) -> Iterator[tuple[Volume, Copy]]:
-    """Yield the records of the data that the task writes, with their copies on a node."""
-    values = values_on(task, view.nodes.get(task.node_id) or Node(id=task.node_id))
-    for mount in filter(_has_data, task.spec.container.mounts):
-        try:
-            volume = view.named(VOLUME, expand(kept_folder(mount) or mount.source, values))
-        except TemplateError:  # its node refuses the task
-            continue
-        if volume is not None and (copy := copy_on(volume, node_id)) is not None:
-            yield volume, copy
+    return ((written.volume, written.copy) for written in written_copies(view, task, node_id))
 
 
 def _choose(view: View, committed: View, task: Task, copies: Sequence[Copy], last: Task | None) -> str:
@@ -173,9 +157,7 @@ def _fresh_names(view: View, task: Task) -> Iterator[str]:
 def _record(txn: PlanningTransaction, task: Task) -> None:
     for volume, copy in _copies_of(txn, task, task.node_id):
         if (changed := _noting(copy, task)) != copy:
-            stored = copy_of(volume)
-            stored.data[list(volume.data).index(copy)].CopyFrom(changed)
-            txn.put(VOLUME.number, stored)
+            replace_copy(txn, volume, copy, changed)
 
 
 def _noting(copy: Copy, task: Task) -> Copy:
