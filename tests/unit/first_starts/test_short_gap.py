@@ -70,11 +70,12 @@ def test_the_old_task_waits_only_for_the_other_nodes(ends_outage: bool, delay_s:
 @pytest.mark.parametrize(
     ("own", "of_image", "start_period_s", "usual_s"),
     [
-        (TEST | {"Interval": 10 * SECOND}, {}, 10, 10),
-        ({}, TEST, 30, 30),
-        ({"StartInterval": SECOND // 2}, TEST, 30, 30),
-        (TEST, {"Interval": 60 * SECOND, "StartPeriod": 0}, 60, 60),
-        ({}, TEST | {"StartPeriod": 90 * SECOND}, 0, 5),
+        (TEST | {"Interval": 4 * SECOND}, {}, 4, 4),
+        (TEST | {"Interval": 10 * SECOND, "Retries": 5}, {}, 50, 10),
+        ({}, TEST, 90, 30),
+        ({"StartInterval": SECOND // 2}, TEST, 90, 30),
+        (TEST, {"Interval": 60 * SECOND, "StartPeriod": 0}, 180, 60),
+        ({}, TEST | {"StartPeriod": 90 * SECOND}, 155, 5),
     ],
 )
 def test_early_checks_keep_the_time_to_fail(own: dict, of_image: dict, start_period_s: int, usual_s: int) -> None:
@@ -106,3 +107,16 @@ def test_other_checks_stay_as_they_are(own: dict, of_image: dict, version: tuple
 def test_a_label_that_an_image_has_made_up_counts_for_nothing(text: str) -> None:
     config = {"Labels": {USUAL_FIRST_CHECK_LABEL: text}}
     assert parse.container({"Id": "c", "State": {"Status": "created"}, "Config": config}).usual_first_check_ms == 0
+
+
+@pytest.mark.parametrize(
+    ("counted", "began", "ended", "health"),
+    [(0, "01:29", "01:29", "STARTING"), (1, "01:30", "01:30", "UNHEALTHY"), (1, "01:30", "01:50", "STARTING")],
+    ids=["in time", "late", "slow check"],
+)
+def test_a_container_that_never_passes_is_unhealthy_when_it_would_have_been(counted, began, ended, health):
+    config = with_early_checks({"Labels": {}, "Healthcheck": TEST}, Task(), {}, (1, 44))
+    last = {"Start": f"2030-01-01T01:{began}.123456789+01:00", "End": f"2030-01-01T00:{ended}.2Z", "ExitCode": 1}
+    checks = {"Status": "starting", "FailingStreak": counted, "Log": [last]}
+    state = {"Status": "running", "Running": True, "StartedAt": "2030-01-01T00:00:00Z", "Health": checks}
+    assert parse.container({"Id": "c", "State": state, "Config": config}).health.name == health

@@ -123,7 +123,7 @@ class DockerRuntime:
         container = parse.container(inspected)
         if self._watch:
             self._watch.processes.add(container)
-            container = self._watch.volumes.add(container, inspected)
+            container = self._watch.observe(container, inspected)
         return with_last_output(self._api, container)
 
     def inspect(self, container_id: str) -> Container:

@@ -2,7 +2,12 @@
 
 The engine's first check comes after a whole interval, but within a start period it checks at a pace of its own.  So a
 check without a start period gets one of a single interval: failures then count from the same moment as without it.
+
+With a long interval, the start period also covers the retries, or a slow program would wait for the next of them.  The
+engine would then count all retries once more, so `is_out_of_retries` says when the container is unhealthy.
 """
+
+from datetime import datetime
 
 from swarm_api.naming import USUAL_FIRST_CHECK_LABEL
 from swarm_api.objects_pb2 import Task
@@ -13,6 +18,9 @@ from swarm_worker.engine.spec import ApiVersion, Json
 _SECOND_NS = 1_000_000_000
 _DEFAULT_INTERVAL_NS = 30 * _SECOND_NS  # Docker's
 _DEFAULT_START_INTERVAL_NS = 5 * _SECOND_NS
+DEFAULT_RETRIES = 3
+_SHORT_INTERVAL_NS = 5 * _SECOND_NS
+_MAX_DURATION_NS = 2**63 - 1
 
 
 def with_early_checks(body: Json, task: Task, image_config: Json, version: ApiVersion) -> Json:
@@ -28,8 +36,40 @@ def with_early_checks(body: Json, task: Task, image_config: Json, version: ApiVe
     if "StartPeriod" in check:
         usual_ns = check.get("StartInterval", _DEFAULT_START_INTERVAL_NS)
     else:
-        usual_ns = early["StartPeriod"] = check.get("Interval", _DEFAULT_INTERVAL_NS)
+        usual_ns = early["StartPeriod"] = _interval_ns(check)
     if usual_ns <= early["StartInterval"]:
         return body
+    if _interval_ns(check) > _SHORT_INTERVAL_NS:
+        last_retry_ns = check.get("StartPeriod", 0) + usual_ns + _further_tries(check) * _interval_ns(check)
+        early["StartPeriod"] = min(last_retry_ns, _MAX_DURATION_NS)
     labels = body["Labels"] | {USUAL_FIRST_CHECK_LABEL: str(usual_ns // 1_000_000)}
     return body | {"Healthcheck": own | early, "Labels": labels}
+
+
+def is_in_long_start(inspected: Json) -> bool:
+    """Say whether a container runs, has a start period that covers its retries, and has yet to pass its check."""
+    state, config = inspected["State"], inspected["Config"]
+    is_starting = bool(state.get("Running")) and (state.get("Health") or {}).get("Status") == "starting"
+    is_checked_early = USUAL_FIRST_CHECK_LABEL in (config.get("Labels") or {})
+    return is_starting and is_checked_early and _interval_ns(config.get("Healthcheck") or {}) > _SHORT_INTERVAL_NS
+
+
+def is_out_of_retries(inspected: Json) -> bool:
+    """Say whether the engine would have called the container unhealthy by now, if it had no early checks."""
+    state = inspected["State"]
+    if not is_in_long_start(inspected) or not state["Health"].get("FailingStreak"):
+        return False
+    check, last = inspected["Config"]["Healthcheck"], state["Health"]["Log"][-1]
+    started_at, began_at, ended_at = map(datetime.fromisoformat, (state["StartedAt"], last["Start"], last["End"]))
+    # An interval counts from the end of a check, so slow checks would have put off the last one.
+    delay_s = _further_tries(check) * (ended_at - began_at).total_seconds()
+    start_period_s: float = check.get("StartPeriod", 0) / _SECOND_NS
+    return (began_at - started_at).total_seconds() >= start_period_s + int(delay_s)
+
+
+def _interval_ns(check: Json) -> int:
+    return check.get("Interval") or _DEFAULT_INTERVAL_NS
+
+
+def _further_tries(check: Json) -> int:
+    return (check.get("Retries") or DEFAULT_RETRIES) - 1

@@ -9,12 +9,13 @@ from swarm_api.objects_pb2 import BridgeEndpoint, EngineDescription
 
 from swarm_worker.core.events import Container, Health, Phase
 from swarm_worker.core.telling_line import telling_line
+from swarm_worker.engine.early_checks import DEFAULT_RETRIES, is_out_of_retries
 
 Json = dict[str, Any]
 
 _PHASES = {"created": Phase.CREATED, "running": Phase.RUNNING, "paused": Phase.RUNNING, "restarting": Phase.RUNNING}
 _HEALTH = {"starting": Health.STARTING, "healthy": Health.HEALTHY, "unhealthy": Health.UNHEALTHY}
-_DEFAULT_RETRIES = 3  # Docker's
+
 LAST_LINES = 8
 LINES_SEARCHED = 100  # for an error's message
 _MAX_LINE_LENGTH = 250  # each manager keeps them in memory for every failed task
@@ -38,7 +39,7 @@ def container(inspected: Json) -> Container:
         oom_killed=bool(state.get("OOMKilled")),
         error=state.get("Error") or "",
         paused=bool(state.get("Paused")),
-        health=_health_before_pause(state) if is_check_interrupted(inspected) else health(state),
+        health=_corrected_health(inspected),
         health_output=health_output(state),
         stop_signal=config.get("StopSignal") or "SIGTERM",
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
@@ -95,9 +96,15 @@ def health(state: Json) -> Health:
 def is_check_interrupted(inspected: Json) -> bool:
     """Whether the engine calls a container unhealthy only because of a pause, as it does until a check succeeds."""
     state = inspected["State"]
-    retries = (inspected["Config"].get("Healthcheck") or {}).get("Retries") or _DEFAULT_RETRIES
+    retries = (inspected["Config"].get("Healthcheck") or {}).get("Retries") or DEFAULT_RETRIES
     is_unhealthy = bool(state.get("Running")) and health(state) is Health.UNHEALTHY
     return is_unhealthy and state["Health"].get("FailingStreak", retries) < retries
+
+
+def _corrected_health(inspected: Json) -> Health:
+    if is_check_interrupted(inspected):
+        return _health_before_pause(inspected["State"])
+    return Health.UNHEALTHY if is_out_of_retries(inspected) else health(inspected["State"])
 
 
 def _health_before_pause(state: Json) -> Health:

@@ -43,6 +43,7 @@ from swarm_worker.core.events import (
 from swarm_worker.engine import parse
 from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.early_checks import is_in_long_start
 from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.shutdown import is_shutting_down
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
@@ -81,7 +82,7 @@ class EngineWatch:
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
         self._stream: Any = None
         self._signaled: set[str] = set()  # containers that were sent a signal to end
-        self._interrupted: dict[str, str] = {}  # container id -> task id; see `_poll_interrupted_checks`
+        self._polled: dict[str, str] = {}  # container id -> task id; see `_poll_health`
         self._is_stopping = False  # the engine was reported down, but its stream still brings the last exits
         self._backoff_s = MIN_BACKOFF_S
         self._thread = threading.Thread(target=self._run, name="engine-watch", daemon=True)
@@ -131,11 +132,14 @@ class EngineWatch:
             elif self._stream is not None and self._is_stopping:  # it answers after all
                 self._close_stream()
             elif self._stream is not None:
-                self._poll_interrupted_checks()
+                self._poll_health()
 
-    def _poll_interrupted_checks(self) -> None:
-        """After a pause the engine calls a container unhealthy already, so no event says when it really is."""
-        for container_id, task_id in list(self._interrupted.items()):
+    def _poll_health(self) -> None:
+        """Ask about the containers for which no event says when they are unhealthy.
+
+        After a pause the engine calls a container unhealthy already, and with early checks it does so too late.
+        """
+        for container_id, task_id in list(self._polled.items()):
             self._notify_health(task_id, container_id, "")
 
     def _ping_error(self) -> str:
@@ -220,10 +224,10 @@ class EngineWatch:
             self._signaled.discard(container_id)
         elif action == "destroy":
             self.volumes.finish(container_id)
-            self._interrupted.pop(container_id, None)
+            self._polled.pop(container_id, None)
             self._notify(ContainerGone(task_id, container_id))
         elif action in ("pause", "unpause"):
-            self._interrupted[container_id] = task_id
+            self._polled[container_id] = task_id
             self._notify(PauseChanged(task_id, container_id, action == "pause"))
         elif action.startswith("health_status"):
             self._notify_health(task_id, container_id, action)
@@ -265,11 +269,14 @@ class EngineWatch:
     def _inspect(self, container_id: str) -> Container:
         with self._api.call(SHORT_TIMEOUT_S) as client:
             inspected = client.inspect_container(container_id)
-        container = parse.container(inspected)
-        if parse.is_check_interrupted(inspected):
-            self._interrupted[container_id] = container.task_id
+        return self.observe(parse.container(inspected), inspected)
+
+    def observe(self, container: Container, inspected: dict[str, Any]) -> Container:
+        """Watch for the changes of a container that have no event, and return it with its volumes."""
+        if container.is_check_interrupted or is_in_long_start(inspected):
+            self._polled[container.id] = container.task_id
         else:
-            self._interrupted.pop(container_id, None)
+            self._polled.pop(container.id, None)
         return self.volumes.add(container, inspected)
 
 
