@@ -5,14 +5,12 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, TASK
 
-from swarm_manager.core.orchestrate.updates.retries import AwaitedImage, images_to_look_for, resumed_with_image
-from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.orchestrate.updates.retries import AwaitedImage, go_on_with_image, images_to_look_for
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.jobs import Jobs, commit
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
-from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 _INTERVAL_S = 1.0
@@ -30,7 +28,7 @@ class LateImages:
 
     async def run(self, term: int) -> None:
         """Work until cancelled."""
-        async with self._store.subscribe(SERVICE) as changes, asyncio.TaskGroup() as group:
+        async with self._store.subscribe(SERVICE, TASK) as changes, asyncio.TaskGroup() as group:
             jobs: Jobs[AwaitedImage] = Jobs(group, lambda: None)
             while True:
                 awaited = images_to_look_for(self._store.snapshot)
@@ -47,13 +45,8 @@ class LateImages:
 
     async def look_for(self, awaited: AwaitedImage, term: int) -> None:
         """Ask once, and resume the update if a node or the registry has the image."""
-
-        def decide(view: View, changes: ChangeSetBuilder) -> None:
-            if (service := resumed_with_image(view, awaited, changes.now)) is not None:
-                changes.update(service)
-
         if await self._has_arrived(awaited):
-            await commit(self._store, term, decide)
+            await commit(self._store, term, lambda view, changes: go_on_with_image(view, awaited, changes))
 
     async def _has_arrived(self, awaited: AwaitedImage) -> bool:
         with closing(ImageFacts(self._store, self._nodes, self._has_session)) as facts:

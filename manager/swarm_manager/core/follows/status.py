@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
 from swarm_manager.core.follows.inputs import warnings_of
 from swarm_manager.core.orchestrate.dependencies.conditions import has_fallen_back
-from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
+from swarm_manager.core.orchestrate.updates.retries import awaits_image
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     SUCCEEDED,
     is_changed_by_hand,
@@ -125,7 +125,7 @@ def _what_serves(view: View, follow: StackFollow) -> str:
 def _in_service(view: View, commit: str, name: str) -> str:
     """Say where a commit has failed. The task's error is for those who may see the task."""
     service = view.named(SERVICE, name)
-    if service is not None and any(awaited.paused_id == service.id for awaited in images_to_look_for(view)):
+    if service is not None and awaits_image(view, service):
         return f"{commit} has failed for lack of an image in the service {name}, and goes on when that arrives."
     outcome = ", which has its earlier release again" if service and has_fallen_back(view, service) else ""
     return f"{commit} has failed in the service {name}{outcome}; 'swarm-cli service ps {name}' shows why."

@@ -14,12 +14,16 @@ from tests.data_safety.stack_run import StackRun
 deploys = pytest.mark.parametrize("deploy", ["0=unpushed", "all=good 0=unpushed", "all=good 0=renamed+unpushed"])
 
 
+def running_releases(run):
+    return {release_of(process.task) for host in run.world.hosts.values() for process in host.running()}
+
+
 def after(steps):
     """Return the releases that run, and whether the deploy has succeeded."""
     with seeded_run(0, StackRun) as run:
         for step in parse(f"stack front,api started 1 order=stop-first; {steps}"):
             run.take(step)
-        running = {release_of(process.task) for host in run.world.hosts.values() for process in host.running()}
+        running = running_releases(run)
         latest = answers_of(run.world).history.revisions[0]
     return running, latest.outcome == latest.OUTCOME_SUCCEEDED
 
@@ -89,3 +93,34 @@ def test_so_is_the_rest_of_its_deploy(stack, image):
     stack.settle()
     assert stack.tasks_with(image)
     assert stack.has_converged("s_jobs")
+
+
+@pytest.mark.parametrize("migration", ["migrate", "job"])
+@pytest.mark.parametrize("commits", [1, 2])
+def test_a_migration_runs_when_its_image_arrives(migration, commits):
+    with seeded_run(0, StackRun) as run:
+        deploys = "deploy all=unpushed; " * commits
+        for step in parse(f"stack front,{migration} started 1 order=stop-first; {deploys}push; look"):
+            run.take(step)
+        assert running_releases(run) == {f"{commits + 1}-unpushed"}
+
+
+@pytest.mark.parametrize("migration", ["migrate", "job"])
+def test_so_does_one_that_has_tried_to_pull_it(migration):
+    with seeded_run(0, StackRun) as run:
+        deploys = "deploy 1=crashes; deploy all=good 1=unpushed"
+        for step in parse(f"stack front,{migration} started 1 order=stop-first; {deploys}; push; look"):
+            run.take(step)
+        assert running_releases(run) == {"3-good"}
+
+
+def test_of_two_late_images_the_first_does_not_go_live_alone():
+    with seeded_run(0, StackRun) as run:
+        *before, look, push = parse("stack front,api started 1 order=stop-first; deploy all=unpushed; look; push")
+        for step in before:
+            run.take(step)
+        run.world.push("api/web:2-unpushed")
+        run.take(look)
+        assert running_releases(run) == {"1-good"}
+        run.take(push)
+        assert running_releases(run) == {"2-unpushed"}

@@ -43,7 +43,8 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
     stuck = [service for service in without_image if _leaves_old_release(view, service, staying, updated, pruned)]
     stuck_names = set(map(name_of, stuck))
     is_awaited = any(services_awaiting_image(view, service.id) for service in stuck)
-    if not (is_awaited or pruned or updated.keys() - stuck_names):
+    lacks_several = len(set(map(_image, stuck))) > 1
+    if not (is_awaited or lacks_several or pruned or updated.keys() - stuck_names):
         return
     paused = {name: service for service in stuck for name in _updates_to_pause(view, service, staying, updated)}
     for service in stuck:
@@ -53,6 +54,11 @@ def hold_for_missing_images(view: View, written: Collection[Service], lacking: C
             service.missing_image = service.spec.task.container.image
     for name, service in paused.items():
         _pause(updated[name], service, now)
+    # Images may arrive one by one, and the first must not go live alone.
+    resumable = [service for service in stuck if name_of(service) in paused and _working_tasks(view, service)]
+    for name, service in paused.items():
+        others = (other.id for other in resumable if _image(other) != _image(service))
+        updated[name].update_status.awaits_images_of.extend(others)
 
 
 def awaited_images(view: View, service: Service) -> Iterator[Blocker]:
@@ -77,6 +83,10 @@ def has_run_with(view: View, service: Service, image: str) -> bool:
     """Say whether one of the service's tasks runs or has run with an image of this name."""
     tasks = view.tasks_of_service(service.id).values()
     return any(task.spec.container.image == image and _has_run(task) for task in tasks)
+
+
+def _image(service: Service) -> str:
+    return service.spec.task.container.image
 
 
 def _has_run(task: Task) -> bool:

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, name_of
-from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.state.derived import Lookup
@@ -21,9 +21,20 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import PAUSED, ROLLING_BACK
+from swarm_manager.store.change_sets import ChangeSetBuilder
 
-_AWAITS_IMAGE = "awaits an image"
-_by_trait = Lookup(SERVICE, lambda service: [_AWAITS_IMAGE] if service.update_status.resumes_with_image_of else [])
+_AWAITS_IMAGE, _MAY_AWAIT_MIGRATION = "awaits an image", "may await a migration"
+_MAX_FAILED_PULLS = 4  # of a migration, whose node may be unable to pull what a manager finds
+
+
+def _traits(service: Service) -> Iterator[str]:
+    if service.update_status.resumes_with_image_of:
+        yield _AWAITS_IMAGE
+    if service.update_status.state == UpdateStatus.STATE_UPDATING and service.spec.depends_on:
+        yield _MAY_AWAIT_MIGRATION
+
+
+_by_trait = Lookup(SERVICE, lambda service: list(_traits(service)))
 
 
 def resume(status: UpdateStatus, message: str, at: Timestamp) -> None:
@@ -64,19 +75,50 @@ def images_to_look_for(view: View) -> Iterator[AwaitedImage]:
     for service in filter(_may_resume_by_itself, _by_trait.find(view, _AWAITS_IMAGE)):
         owner = view.services.get(service.update_status.resumes_with_image_of)
         if owner is not None and not owner.pending_delete and owner.update_status.state not in ROLLING_BACK:
-            container = owner.spec.task.container
-            may_pull = container.pull_policy != container.PULL_POLICY_NEVER
-            yield AwaitedImage(service.id, name_of(owner), container.image, may_pull)
+            yield _image_of(owner, service)
+    for dependent in _by_trait.find(view, _MAY_AWAIT_MIGRATION):
+        needs = (need for need in dependent.spec.depends_on if need.condition == need.CONDITION_COMPLETED)
+        for migration in filter(None, (view.referred_to(SERVICE, need.service) for need in needs)):
+            if migration.update_status.state not in PAUSED and _left_without_image(view, migration):
+                yield _image_of(migration, migration)
 
 
-def resumed_with_image(view: View, arrived: AwaitedImage, at: Timestamp) -> Service | None:
-    """Return the service with its update resumed; None if it does not wait for that image any more."""
+def awaits_image(view: View, service: Service) -> bool:
+    """Say whether the service goes on by itself when an image arrives."""
+    return any(awaited.paused_id == service.id for awaited in images_to_look_for(view))
+
+
+def go_on_with_image(view: View, arrived: AwaitedImage, changes: ChangeSetBuilder) -> None:
+    """Resume the update, and have the tasks replaced that lacked the image, whatever their restart policy."""
     if arrived not in images_to_look_for(view):
-        return None
+        return
     service = copy_of(view.services[arrived.paused_id])
-    resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", at)
-    service.update_status.was_resumed_for_image = True
-    return service
+    for task in map(copy_of, _left_without_image(view, service)):
+        task.desired_state = TASK_STATE_SHUTDOWN
+        changes.update(task)
+    if service.update_status.state in PAUSED:
+        resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", changes.now)
+        service.update_status.was_resumed_for_image = True
+        changes.update(service)
+
+
+def lacks_image(task: Task) -> bool:
+    """Say whether the task was rejected because its node could not get the image."""
+    return task.status.pull_failed or task.status.image_refused  # nodes of 0.5 report only the latter
+
+
+def _image_of(owner: Service, paused: Service) -> AwaitedImage:
+    container = owner.spec.task.container
+    may_pull = container.pull_policy != container.PULL_POLICY_NEVER
+    return AwaitedImage(paused.id, name_of(owner), container.image, may_pull)
+
+
+def _left_without_image(view: View, service: Service) -> list[Task]:
+    """Return the tasks that could not get the service's image, and still hold their slots."""
+    image = service.spec.task.container.image
+    rejected = filter(lacks_image, view.tasks_of_service(service.id).values())
+    tries = [task for task in rejected if task.spec.container.image == image]
+    return list(filter(is_wanted, tries)) if len(tries) < _MAX_FAILED_PULLS else []
 
 
 def retry_after_command(txn: PlanningTransaction, one_off: Service) -> None:

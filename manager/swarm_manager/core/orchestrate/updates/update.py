@@ -39,6 +39,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
 )
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
+from swarm_manager.core.orchestrate.updates.retries import lacks_image
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
 from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake, error_of, fall_back, fallen_dependency
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
@@ -181,8 +182,7 @@ class Update:
             set_update_status(self._reconciler, UpdateStatus.STATE_ROLLBACK_PAUSED, f"rollback paused: {reason}")
         else:
             set_update_status(self._reconciler, UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
-            lacks_image = all(task.status.image_refused or task.status.pull_failed for task in failed)
-            if lacks_image and not self._status.was_resumed_for_image:
+            if all(map(lacks_image, failed)) and not self._status.was_resumed_for_image:
                 self._await_image()
         return True
 

@@ -13,7 +13,7 @@ from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
+from swarm_manager.core.orchestrate.updates.retries import awaits_image
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
@@ -32,7 +32,7 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
         return
     if not runs_once(view, service):
         yield _what_serves(view, service)
-    if any(awaited.paused_id == service.id for awaited in images_to_look_for(view)):
+    if awaits_image(view, service):
         yield "The update goes on by itself when the image arrives."
     if has_failed_on_data(view, service):
         yield (

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
+from swarm_manager.core.orchestrate.updates.retries import awaits_image
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
 from swarm_manager.core.state.objects import copy_of
@@ -111,8 +112,9 @@ def way_back(view: View, service: Service) -> Remedy | None:
     else:
         target = f"revision {worked.number}" + (f" ({worked.commit.partition(' ')[0]})" if worked.commit else "")
         cost = "which stops further commits from being deployed"
-        action = f"Push a correction. Or roll the stack {name} back to {target}, {cost}."
-        cli = f"push a correction, or go back to {target} with 'swarm-cli stack rollback {name}', {cost}"
+        push = "the image or a correction" if awaits_image(view, service) else "a correction"
+        action = f"Push {push}. Or roll the stack {name} back to {target}, {cost}."
+        cli = f"push {push}, or go back to {target} with 'swarm-cli stack rollback {name}', {cost}"
     return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
 
 
