@@ -13,6 +13,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.autoscale.obstacles import why_fixed
 from swarm_manager.core.autoscale.rules import Decision
+from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.slots.budget import unavailable
 from swarm_manager.core.planner import plan
 from swarm_manager.core.quotas import growths
@@ -45,7 +46,8 @@ def allowed_step(view: View, service: Service, wanted: int, now: Timestamp, ids:
         return Step(present)
     if reason := why_fixed(view, service):
         return Step(present, reason)
-    if service.update_status.state in UNDER_WAY:
+    is_blocked = update_blocker(view, service) is not None  # that may last for days
+    if service.update_status.state in UNDER_WAY and not (is_blocked and wanted > present):
         return Step(present, "an update is under way")
     if wanted < present:
         return _shrunk(view, service, wanted)
