@@ -34,6 +34,7 @@ class CloneFiles(DiskFiles):
         self._outside: set[str] = set()  # what the loader has looked for as a file of the project
         self._variables = variables
         self.read_paths: set[Path] = set()  #: what the loader has read
+        self.absent_env_files: set[str] = set()  #: those for which the variables stand in, other than `.env`
         self.owners: dict[Path, tuple[int, int]] = {}  #: of folders, with all that is in them; the rest is root's
         # Without PWD, `${PWD}/data` would be `/data` of the nodes.
         self.environ = {"PWD": ".", "RAFTSWARM_COMMIT": commit, **variables}
@@ -55,7 +56,9 @@ class CloneFiles(DiskFiles):
             raise CheckoutError(
                 f"The commit lacks the env file {path}; add its variables to the settings of the follow."
             )
-        self._stand_ins[Path(os.path.normpath(self._folder / path))] = _env_file(self._variables)
+        absent = Path(os.path.normpath(self._folder / path))
+        self._stand_ins[absent] = _env_file(self._variables)
+        self.absent_env_files.add(os.path.relpath(absent, self._clone))
 
     def contains(self, path: str | Path) -> bool:
         """Say whether a path leads to a place in the clone."""

@@ -44,6 +44,7 @@ def missing_inputs(job: Job, project: Project, files: CloneFiles, builds: Sequen
 
     return MissingInputs(
         variables=_names(_unset_variables(project)),
+        env_files=_names(files.absent_env_files),
         submodules=_names(filter(is_used, job.submodules)),
         files=_names(name for name in job.filtered if is_used(name) and _is_placeholder(Path(job.clone, name))),
     )

@@ -64,6 +64,7 @@ async def test_a_variable_holds_the_commit_and_the_given_ones_stand_in_for_requi
     await attempt.run(over_https(server), variables={"PASSWORD": "hush"})
     containers = [spec.task.container for spec in attempt.requests[-1].services]
     assert {one.image: one.env for one in containers} == {f"web:{commit}": ["PASSWORD=hush"], "web": []}
+    assert attempt.requests[-1].missing_inputs.env_files == ["more.env", "settings/production"]
 
 
 async def test_a_committed_folder_belongs_to_the_user_who_writes_it(server):

@@ -120,6 +120,7 @@ def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> Sta
     _end(changed.attempt, DEPLOYED, "", now)
     changed.attempt.revision = commit.revision
     changed.deployed.CopyFrom(commit)
+    changed.deployed.generation = follow.generation
     changed.ClearField("accepts_missing")
     changed.may_overwrite = True
     return changed

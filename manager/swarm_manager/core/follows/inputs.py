@@ -8,6 +8,7 @@ from swarm_api.follow_state_pb2 import MissingInputs, StackFollow
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.text._file_names import listed
 
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -18,12 +19,16 @@ def newly_missing(view: View, follow: StackFollow, request: DeployStackRequest) 
         return MissingInputs()
     if not follow.HasField("deployed"):  # release 0.5 has recorded only the variables of specs
         unset = set(request.used_variables.unset).difference(stack.variables.unset)
-        return MissingInputs(variables=[name for name in missing.variables if name in unset])
+        return MissingInputs(
+            variables=[name for name in missing.variables if name in unset], env_files=missing.env_files
+        )
     before = follow.deployed.missing
+    has_new_settings = follow.generation != follow.deployed.generation
     return MissingInputs(
         variables=_added(before.variables, missing.variables),
         submodules=_added(before.submodules, missing.submodules),
         files=_added(before.files, missing.files),
+        env_files=[] if has_new_settings else _added(before.env_files, missing.env_files),
     )
 
 
@@ -44,6 +49,11 @@ def describe_missing(stack: str, missing: MissingInputs) -> Iterator[str]:
         yield f"Submodules are not fetched, so there is nothing in {listed(missing.submodules)}; {advice}."
     if missing.files:
         yield f"A follow cannot read files in Git LFS or git-crypt: {listed(missing.files)}; {advice}."
+    if missing.env_files:
+        yield (
+            f"The commit needs a new env file that is not in git, {listed(missing.env_files)}; "
+            f"give its variables with 'swarm-cli stack follow {stack} --env-file FILE'."
+        )
 
 
 def describe_orphan(name: str) -> str:
@@ -58,4 +68,6 @@ def warnings_of(view: View, follow: StackFollow) -> list[str]:
         return []
     services = (view.named(SERVICE, name) for name in deployed.orphans)
     orphans = [describe_orphan(name_of(service)) for service in services if service and not service.pending_delete]
-    return [*describe_missing(name_of(follow), deployed.missing), *orphans, *deployed.warnings]
+    missing = copy_of(deployed.missing)
+    missing.ClearField("env_files")  # a person has given their variables
+    return [*describe_missing(name_of(follow), missing), *orphans, *deployed.warnings]
