@@ -5,13 +5,19 @@ import re
 import markdown
 import pytest
 
-from scripts.command_reference import on_page_markdown
+from scripts.command_reference import on_page_markdown, with_list
 from tests import manual
 
 
 @pytest.fixture(scope="module")
 def page() -> str:
     return on_page_markdown(manual.read("reference/commands.md"))
+
+
+def test_the_list_in_the_repository_is_current() -> None:
+    stored = manual.read("reference/commands.md")
+    assert "| `route address add` |" in stored
+    assert stored == with_list(stored), "run .venv/bin/python scripts/command_reference.py --write"
 
 
 def test_each_command_that_a_group_lists_has_a_section(page: str) -> None:
