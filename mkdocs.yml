@@ -50,6 +50,7 @@ nav:
       - operate/nodes.md
       - operate/managers.md
       - upgrading.md
+      - upgrading-older.md
       - operate/alerts.md
       - operate/monitoring.md
       - operate/web.md

@@ -58,7 +58,7 @@ def test_a_new_break_cannot_join_the_released_ones(release, corrected):
 
 
 def test_the_manual_names_each_difference_once():
-    page = (CHECKOUT / "docs" / "upgrading.md").read_text()
-    section = page.partition("\n## Incompatible changes\n")[2].partition("\n## ")[0]
-    text = " ".join(section.split())
+    pages = [(CHECKOUT / "docs" / name).read_text() for name in ("upgrading.md", "upgrading-older.md")]
+    sections = [page.partition("\n## Incompatible changes\n")[2].partition("\n## ")[0] for page in pages]
+    text = " ".join(" ".join(sections).split())
     assert [difference.manual for difference in differences() if text.count(difference.manual) != 1] == []

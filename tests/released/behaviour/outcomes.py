@@ -19,7 +19,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Difference:
-    """Lines that no longer do what they did in these releases, and the words of docs/upgrading.md that say so."""
+    """Lines that no longer do what they did in these releases, and the words of the manual that say so."""
 
     releases: list[str]
     manual: str
