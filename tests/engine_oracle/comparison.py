@@ -2,11 +2,13 @@
 
 import json
 import re
+import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
 from difflib import SequenceMatcher
 from fnmatch import fnmatchcase
 from itertools import groupby
+from pathlib import Path
 from typing import NamedTuple
 
 from tests.engine_oracle.masks import masked
@@ -26,10 +28,11 @@ class Difference(NamedTuple):
 
 
 def meant_patterns() -> list[str]:
-    """Return the patterns in the first column of the manual's table."""
+    """Return the patterns for the rows of the manual's table."""
     page = (DOCS / "reference" / "docker-api.md").read_text()
     rows = page.partition(_TABLE_HEAD)[2].partition("\n\n")[0].splitlines()
-    return [pattern for row in rows for pattern in re.findall("`(.+?)`", row.split("|")[1])]
+    patterns = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())
+    return [pattern for row in rows for pattern in patterns[row.split("|")[1].strip()]]
 
 
 def allows(pattern: str, difference: Difference) -> bool:
