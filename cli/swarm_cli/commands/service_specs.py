@@ -229,13 +229,21 @@ def update(
 
 
 def _take_kept_ports(service: Service, given: dict[str, Any]) -> list[PortConfig]:
-    """Return the ports of --publish-rm that wait for their removal. The flag keeps what concerns the spec."""
+    """Return the ports of --publish-rm that wait for their removal. The flag keeps what concerns the spec.
+
+    Example: after a move from 8080:80 to 9090:80, `8080:80` closes only the old port, and `80` closes both.
+    """
     target = attrgetter("target_port", "protocol")
-    named = [port for ports in given["publish_rm"] for port in ports]
-    kept = [port for port in service.retiring.ports if target(port) in map(target, named)]
-    only_kept = set(map(target, kept)) - set(map(target, service.spec.endpoint.ports))
-    given["publish_rm"] = [[port] for port in named if target(port) not in only_kept]
-    return kept
+    closing, for_spec = [], []
+    for named in (port for ports in given["publish_rm"] for port in ports):
+        kept = [port for port in service.retiring.ports if target(port) == target(named)]
+        exact = [port for port in kept if port.published_port == named.published_port]
+        closing += exact or kept
+        is_in_spec = target(named) in map(target, service.spec.endpoint.ports)
+        if not kept or (is_in_spec and not exact):
+            for_spec.append([named])
+    given["publish_rm"] = for_spec
+    return closing
 
 
 def _as_stored(network: str, spec: ServiceSpec) -> str:

@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import awaits_proof, stack_of
+from swarm_manager.core.state.objects import awaits_proof, port_text, stack_of
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.update_states import ROLLING_BACK
@@ -72,7 +72,9 @@ def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bo
         if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
             yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
         elif ports := ", ".join(str(port.published_port) for port in lingering_ports(service)):
-            yield f"{name_of(service)} still publishes {ports}, until a deploy succeeds or --publish-rm closes that."
+            first = service.retiring.ports[0]
+            flag = f"--publish-rm {first.published_port}:{port_text(first, target=True)}"
+            yield f"{name_of(service)} still publishes {ports}, until a deploy succeeds or '{flag}' closes that."
 
 
 def _what_serves(view: View, service: Service) -> str:
