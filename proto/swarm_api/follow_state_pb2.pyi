@@ -178,6 +178,7 @@ class MissingInputs(_message.Message):
     SUBMODULES_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
+    MOUNTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """without a value or a default"""
@@ -194,6 +195,10 @@ class MissingInputs(_message.Message):
     def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """likewise; the follow's variables stand in for them. `.env` is never among them"""
 
+    @_builtins.property
+    def mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """likewise; sources that are not committed, and that no service may write"""
+
     def __init__(
         self,
         *,
@@ -201,10 +206,11 @@ class MissingInputs(_message.Message):
         submodules: _abc.Iterable[_builtins.str] | None = ...,
         files: _abc.Iterable[_builtins.str] | None = ...,
         env_files: _abc.Iterable[_builtins.str] | None = ...,
+        mounts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "mounts", b"mounts", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -42,9 +42,11 @@ def missing_inputs(job: Job, project: Project, files: CloneFiles, builds: Sequen
             return True
         return any(path.is_relative_to(top) and str(path.relative_to(top)) not in ignored for top, ignored in contexts)
 
+    absent = (os.path.relpath(source, job.clone) for source in _absent_sources(project))
     return MissingInputs(
         variables=_names(_unset_variables(project)),
         env_files=_names(files.absent_env_files),
+        mounts=_names(name for name in absent if not any(map(Path(name).is_relative_to, job.submodules))),
         submodules=_names(filter(is_used, job.submodules)),
         files=_names(name for name in job.filtered if is_used(name) and _is_placeholder(Path(job.clone, name))),
     )
@@ -70,6 +72,15 @@ def _binds(project: Project) -> Iterator[tuple[str, Path, bool]]:
             if str(volume.keys.get("type")).lower() == "bind" and folder is not None:
                 source = Path(project.absolute(volume.keys.get("source", "")))
                 yield str(service.get("user", "")), source, bool(volume.keys.get("read_only"))
+
+
+def _absent_sources(project: Project) -> Iterator[Path]:
+    """Yield the mounted paths that would stay empty, such as a `./dist` that git ignores."""
+    binds = list(_binds(project))
+    writable = {source for _, source, is_read_only in binds if not is_read_only}
+    for source in {source for _, source, _ in binds if not project.files.exists(source)}:
+        if not any(source.is_relative_to(other) or other.is_relative_to(source) for other in writable):
+            yield source
 
 
 def _unset_variables(project: Project) -> set[str]:

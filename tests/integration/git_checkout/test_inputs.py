@@ -74,3 +74,15 @@ async def test_a_committed_folder_belongs_to_the_user_who_writes_it(server):
     await attempt.run(over_https(server))
     (file,) = attempt.requests[-1].services[0].task.container.configs
     assert (file.target.uid, file.target.gid) == ("1000", "50")
+
+
+async def test_a_mounted_path_is_missing_if_it_is_not_committed_and_no_service_may_write_it(server):
+    compose = """
+    services:
+      web: {image: web, volumes: ['./dist:/dist:ro', './uploads:/uploads:ro', './www:/www:ro']}
+      api: {image: api, volumes: ['./uploads:/uploads', './data:/data']}
+    """
+    server.commit({"compose.yaml": compose, "www/index.html": "hello"})
+    attempt = Attempt()
+    await attempt.run(over_https(server))
+    assert attempt.requests[-1].missing_inputs.mounts == ["dist"]

@@ -28,6 +28,7 @@ def newly_missing(view: View, follow: StackFollow, request: DeployStackRequest) 
         variables=_added(before.variables, missing.variables),
         submodules=_added(before.submodules, missing.submodules),
         files=_added(before.files, missing.files),
+        mounts=_added(before.mounts, missing.mounts),
         env_files=[] if has_new_settings else _added(before.env_files, missing.env_files),
     )
 
@@ -49,6 +50,8 @@ def describe_missing(stack: str, missing: MissingInputs) -> Iterator[str]:
         yield f"Submodules are not fetched, so there is nothing in {listed(missing.submodules)}; {advice}."
     if missing.files:
         yield f"A follow cannot read files in Git LFS or git-crypt: {listed(missing.files)}; {advice}."
+    if missing.mounts:
+        yield f"The commit mounts {listed(missing.mounts)}, which is not in git; commit it, or build it into an image."
     if missing.env_files:
         yield (
             f"The commit needs a new env file that is not in git, {listed(missing.env_files)}; "

@@ -37,7 +37,7 @@ def warnings(shop):
     return " ".join(problem.reason for problem, _ in problems if problem.kind == "follow_warnings")
 
 
-@pytest.mark.parametrize("kind", ["variables", "submodules", "files"])
+@pytest.mark.parametrize("kind", ["variables", "submodules", "files", "mounts"])
 async def test_a_newly_missing_input_fails_the_commit_and_an_old_one_warns(shop, kind):
     for version in "12":
         await push(shop, deploy_of(version, missing_inputs={kind: ["OLD"]}))
