@@ -84,6 +84,19 @@ def test_a_paused_update_may_grow_with_the_release_that_works_but_not_shrink(clu
     assert grown.replicas == 8
 
 
+def test_an_update_that_waits_for_another_service_may_grow_too(cluster, swarm, load, tmp_path):
+    cluster.hang_image("db:2")
+    needs = {"db": {"condition": "service_healthy"}}
+    for version in "12":
+        web = {"image": f"app:{version}", "depends_on": needs, "deploy": {"x-autoscale": RANGE}}
+        (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": web, "db": {"image": f"db:{version}"}}}))
+        swarm("stack", "deploy", "-d", "-c", str(tmp_path / "compose.yaml"), "shop")
+        load.last(10)
+    load.cores = 3.0
+    load.last(60)
+    assert [task.spec.container.image for task in cluster.running("shop_web")] == ["app:1"] * 6
+
+
 def test_the_page_learns_what_a_scale_will_do(grown):
     with Client.connect() as client:
         for count, said in ((9, "does not last"), (11, "cannot have 11"), (0, "stays at 0")):
