@@ -59,6 +59,7 @@ class Host:
         self.inbox: deque[dict[str, Task]] = deque()  # assignments on their way
         self.files: frozenset[str] = frozenset()  # the keys of what it was sent, such as secrets
         self.is_cut = False
+        self.answers_searches = True  # for the data of lost nodes
         self.silence_s = 0
         self._on_start = on_start
         self._generation = 0

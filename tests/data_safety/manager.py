@@ -137,7 +137,7 @@ class Manager:
             elif is_moving(volume):
                 self._move(copy_of(volume))
         for node_id, names in sorted(questions(world.snapshot).items()):
-            if host := world.host_of(node_id):
+            if (host := world.host_of(node_id)) and host.answers_searches:
                 for volume in answered(world.snapshot, node_id, map(host.identify, sorted(names))):
                     world.put(volume)
                 if node := searched(world.snapshot, node_id):

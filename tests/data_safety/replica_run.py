@@ -27,6 +27,7 @@ EPISODES = (
     "cut {host}; wait 5; heal {host}",
     "drain {host}; wait 31; activate {host}",
     "node-rm {host}",
+    "rejoin-slowly {host}; wait 31; answer {host}",
     "reboot {host}",
     "restart-daemon {host}",
     "unhealthy {host}",
@@ -75,6 +76,9 @@ class ReplicaWorld(World):
             require(len(places) == 1, "one at a time", f"{len(places)} replicas are placed as a copy is given up")
             self._awaited.add(new[0].slot)
             require(len(self._awaited) == 1, "one at a time", f"the replicas {self._awaited} are empty together")
+            home = self.homes[new[0].slot][-1]
+            is_unheard = self.is_connected(home) and not home.answers_searches
+            require(not is_unheard, "asks first", f"the copy on {home.name} is given up before its machine answers")
             sources = [homes[-1] for slot, homes in self.homes.items() if slot != new[0].slot]
             require(any(map(self.is_connected, sources)), "never the last copy", "no machine with the data is up")
         return has_changed
@@ -102,6 +106,15 @@ class ReplicaRun(Run):
     def add_host(self, name: str) -> None:
         self.world.hosts[name] = self.world.new_host(name)
         self.world.join(self.world.hosts[name])
+
+    def rejoin_slowly(self, host: Host) -> None:
+        """The machine comes back as a new node, and does not say yet which data it has."""
+        self.node_rm(host)
+        self.join(host)
+        host.answers_searches = False
+
+    def answer(self, host: Host) -> None:
+        host.answers_searches = True
 
     def new_image(self) -> None:
         self.spec.task.container.image += "0"
@@ -135,6 +148,8 @@ class ReplicaRun(Run):
             self.heal(host)
             self.join(host)
             self.activate(host)
+            self.answer(host)
+        self._manager.look_again()
         self._settle()
         for host in hosts:
             self.clean(host)
