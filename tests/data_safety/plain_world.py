@@ -31,10 +31,6 @@ _PROGRAMS = {
 }
 
 
-def _program_of(process):
-    return _PROGRAMS.get(release_of(process.task).partition("-")[2], Program())
-
-
 class PlainHost(ReleaseHost):
     def __init__(self, name, on_start, world):
         self._world = world
@@ -50,7 +46,7 @@ class PlainHost(ReleaseHost):
         for process in self.running():
             if role_of(process.task) != "web":
                 continue
-            program = _program_of(process)
+            program = self._program_of(process)
             started_ns = self._started_ns.setdefault(process.task.id, self._world.now_ns)
             if process.task.id not in self.ports:
                 yield started_ns + program.listens_after_s * SECOND_NS, partial(self._listen, process)
@@ -60,16 +56,17 @@ class PlainHost(ReleaseHost):
         yield from super().moves()
         yield from (move for at_ns, move in self.agenda() if at_ns <= self._world.now_ns)
 
+    def _program_of(self, process):
+        return _PROGRAMS.get(release_of(process.task).partition("-")[2], Program())
+
     def _listen(self, process):
         port = self.ports[process.task.id] = int(process.task.spec.container.args[0])
         if hasattr(objects_pb2, "Sockets"):  # 0.4 lacks them
-            sockets = objects_pb2.Sockets(
-                decide=True, ports=[port], reached_ports=[port], looked_up=self._lookups(process)
-            )
+            sockets = self._sockets(process, port)
             self._answers.append(events.PortsFound(process.task.id, objects_pb2.ImagePort(), sockets))
 
-    def _lookups(self, _process):
-        return []
+    def _sockets(self, _process, port):
+        return objects_pb2.Sockets(decide=True, ports=[port], reached_ports=[port])
 
     def _answer(self, call):
         match call:
