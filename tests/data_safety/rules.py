@@ -44,7 +44,7 @@ def function_of(rule):
 
 
 @contextmanager
-def _replaced(rule, stand_in):
+def replaced(rule, stand_in):
     """Replace the function in all modules that have imported it."""
     function = function_of(rule)
     with ExitStack() as patches:
@@ -63,7 +63,7 @@ def _watched(rule, applied):
             applied.add(rule)
         return result
 
-    return _replaced(rule, watch)
+    return replaced(rule, watch)
 
 
 def guarded_by(seed, rules):
@@ -74,7 +74,7 @@ def guarded_by(seed, rules):
             watches.enter_context(_watched(rule, applied))
         digest = digest_of("stacks", seed)
     for rule in applied:
-        with _replaced(rule, lambda *_, rule=rule, **__: RULES[rule]):
+        with replaced(rule, lambda *_, rule=rule, **__: RULES[rule]):
             if digest_of("stacks", seed) != digest:
                 guarded.add(rule)
     return guarded

@@ -4,13 +4,14 @@ import pytest
 
 from tests.data_safety.answers import answers_of
 from tests.data_safety.digests import digest_of
+from tests.data_safety.faults import FAULTS, violation_in
 from tests.data_safety.rules import RULES, function_of, guarded_by
 from tests.data_safety.run import parse, seeded_run
 from tests.data_safety.search import check
 from tests.data_safety.stack_run import StackRun
 from tests.sampling import sampled
 
-SEEDS = 8  # `scripts/soak data --stacks` tries more
+SEEDS = 6  # `scripts/soak data --stacks` tries more
 DISAGREEMENTS = {
     "a renamed service crashes": "stack front,api started 1 order=stop-first; deploy 0=renamed+crashes; push",
     "a first release dies before it listens": "stack front,api started 1 order=stop-first dies-late",
@@ -25,6 +26,11 @@ def test_the_wait_the_listing_and_the_history_agree(process, story):
 @pytest.mark.parametrize("seed", sampled(range(SEEDS), short=1))
 def test_random_deploys(process, seed):
     assert "FAILED" not in process.apply(digest_of, ("stacks", seed))
+
+
+@pytest.mark.parametrize("story", sampled(list(FAULTS), short=2))
+def test_what_is_reported_is_what_runs(process, story):
+    assert process.apply(violation_in, (story,)) == ""
 
 
 def test_a_digest_repeats_and_changes_without_a_rule(process):
