@@ -179,6 +179,7 @@ class MissingInputs(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
     MOUNTS_FIELD_NUMBER: _builtins.int
+    FOLDERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """without a value or a default"""
@@ -199,6 +200,10 @@ class MissingInputs(_message.Message):
     def mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """likewise; sources that are not committed, and that no service may write"""
 
+    @_builtins.property
+    def folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the other sources that are not committed, which start empty"""
+
     def __init__(
         self,
         *,
@@ -207,10 +212,11 @@ class MissingInputs(_message.Message):
         files: _abc.Iterable[_builtins.str] | None = ...,
         env_files: _abc.Iterable[_builtins.str] | None = ...,
         mounts: _abc.Iterable[_builtins.str] | None = ...,
+        folders: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "mounts", b"mounts", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "folders", b"folders", "mounts", b"mounts", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -227,13 +233,11 @@ class DeployedCommit(_message.Message):
     MISSING_FIELD_NUMBER: _builtins.int
     ORPHANS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
-    GENERATION_FIELD_NUMBER: _builtins.int
+    NEW_FOLDERS_FIELD_NUMBER: _builtins.int
     commit: _builtins.str
     """as in a stack's history: "1a2b3c4 Add coupons" """
     revision: _builtins.int
     """the stack's latest revision after the deploy"""
-    generation: _builtins.int
-    """the follow's at that time"""
     @_builtins.property
     def missing(self) -> Global___MissingInputs:
         """what it runs without"""
@@ -246,6 +250,10 @@ class DeployedCommit(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the first of the other warnings that `up` would have printed"""
 
+    @_builtins.property
+    def new_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of `missing.folders` that the commit before it did not lack"""
+
     def __init__(
         self,
         *,
@@ -254,11 +262,11 @@ class DeployedCommit(_message.Message):
         missing: Global___MissingInputs | None = ...,
         orphans: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
-        generation: _builtins.int = ...,
+        new_folders: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "generation", b"generation", "missing", b"missing", "orphans", b"orphans", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "missing", b"missing", "new_folders", b"new_folders", "orphans", b"orphans", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -42,11 +42,12 @@ def missing_inputs(job: Job, project: Project, files: CloneFiles, builds: Sequen
             return True
         return any(path.is_relative_to(top) and str(path.relative_to(top)) not in ignored for top, ignored in contexts)
 
-    absent = (os.path.relpath(source, job.clone) for source in _absent_sources(project))
+    absent = _absent_sources(job, project)
     return MissingInputs(
         variables=_names(_unset_variables(project)),
         env_files=_names(files.absent_env_files),
-        mounts=_names(name for name in absent if not any(map(Path(name).is_relative_to, job.submodules))),
+        mounts=_names(name for name, is_writable in absent.items() if not is_writable),
+        folders=_names(name for name, is_writable in absent.items() if is_writable),
         submodules=_names(filter(is_used, job.submodules)),
         files=_names(name for name in job.filtered if is_used(name) and _is_placeholder(Path(job.clone, name))),
     )
@@ -74,13 +75,16 @@ def _binds(project: Project) -> Iterator[tuple[str, Path, bool]]:
                 yield str(service.get("user", "")), source, bool(volume.keys.get("read_only"))
 
 
-def _absent_sources(project: Project) -> Iterator[Path]:
-    """Yield the mounted paths that would stay empty, such as a `./dist` that git ignores."""
+def _absent_sources(job: Job, project: Project) -> dict[str, bool]:
+    """Return the mounted paths that are not committed, each with whether a service may write there."""
     binds = list(_binds(project))
     writable = {source for _, source, is_read_only in binds if not is_read_only}
-    for source in {source for _, source, _ in binds if not project.files.exists(source)}:
-        if not any(source.is_relative_to(other) or other.is_relative_to(source) for other in writable):
-            yield source
+    absent = {}
+    for _, source, _ in binds:
+        name = os.path.relpath(source, job.clone)
+        if not (project.files.exists(source) or any(map(Path(name).is_relative_to, job.submodules))):
+            absent[name] = any(source.is_relative_to(other) or other.is_relative_to(source) for other in writable)
+    return absent
 
 
 def _unset_variables(project: Project) -> set[str]:

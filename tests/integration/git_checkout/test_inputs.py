@@ -86,3 +86,4 @@ async def test_a_mounted_path_is_missing_if_it_is_not_committed_and_no_service_m
     attempt = Attempt()
     await attempt.run(over_https(server))
     assert attempt.requests[-1].missing_inputs.mounts == ["dist"]
+    assert attempt.requests[-1].missing_inputs.folders == ["data", "uploads"]

@@ -120,7 +120,8 @@ def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> Sta
     _end(changed.attempt, DEPLOYED, "", now)
     changed.attempt.revision = commit.revision
     changed.deployed.CopyFrom(commit)
-    changed.deployed.generation = follow.generation
+    if follow.HasField("deployed"):
+        changed.deployed.new_folders[:] = sorted(set(commit.missing.folders) - set(follow.deployed.missing.folders))
     changed.ClearField("accepts_missing")
     changed.may_overwrite = True
     return changed

@@ -23,13 +23,12 @@ def newly_missing(view: View, follow: StackFollow, request: DeployStackRequest) 
             variables=[name for name in missing.variables if name in unset], env_files=missing.env_files
         )
     before = follow.deployed.missing
-    has_new_settings = follow.generation != follow.deployed.generation
     return MissingInputs(
         variables=_added(before.variables, missing.variables),
         submodules=_added(before.submodules, missing.submodules),
         files=_added(before.files, missing.files),
         mounts=_added(before.mounts, missing.mounts),
-        env_files=[] if has_new_settings else _added(before.env_files, missing.env_files),
+        env_files=_added(before.env_files, missing.env_files),
     )
 
 
@@ -55,7 +54,7 @@ def describe_missing(stack: str, missing: MissingInputs) -> Iterator[str]:
     if missing.env_files:
         yield (
             f"The commit needs a new env file that is not in git, {listed(missing.env_files)}; "
-            f"give its variables with 'swarm-cli stack follow {stack} --env-file FILE'."
+            f"give its variables with 'swarm-cli stack follow {stack} --env-file FILE --overwrite'."
         )
 
 
@@ -73,4 +72,9 @@ def warnings_of(view: View, follow: StackFollow) -> list[str]:
     orphans = [describe_orphan(name_of(service)) for service in services if service and not service.pending_delete]
     missing = copy_of(deployed.missing)
     missing.ClearField("env_files")  # a person has given their variables
-    return [*describe_missing(name_of(follow), missing), *orphans, *deployed.warnings]
+    # Nothing tells a new folder for data from the forgotten output of a build.
+    empty = [
+        f"{path} is not in git, so it is mounted as a folder for data, and starts empty."
+        for path in deployed.new_folders
+    ]
+    return [*describe_missing(name_of(follow), missing), *empty, *orphans, *deployed.warnings]

@@ -128,12 +128,24 @@ async def test_an_empty_folder_becomes_writable_without_a_restart_of_its_own(sho
         assert owner_of_data(shop) == owner
 
 
-async def test_the_variables_stand_in_for_a_new_env_file_only_after_a_person_has_given_them(shop):
+async def test_the_variables_stand_in_for_a_new_env_file_only_with_consent(shop):
     for version, env_files in (("1", ["web.env"]), ("2", ["web.env"]), ("3", ["admin.env", "web.env"])):
         await push(shop, deploy_of(version, missing_inputs={"env_files": env_files}))
     assert shop.version == "2"
     assert "admin.env" in (await shop.status()).reason
     await change(shop)
     await shop.poll()
+    assert shop.version == "2"
+    await change(shop, overwrite=True)
+    await shop.poll()
     assert shop.version == "3"
+    assert warnings(shop) == ""
+
+
+async def test_a_commit_that_adds_an_empty_folder_has_a_warning(shop):
+    await push(shop, deploy_of("1", missing_inputs={"folders": ["data"]}))
+    assert warnings(shop) == ""
+    await push(shop, deploy_of("2", missing_inputs={"folders": ["build", "data"]}))
+    assert warnings(shop).startswith("build is not in git")
+    await push(shop, deploy_of("3", missing_inputs={"folders": ["build", "data"]}))
     assert warnings(shop) == ""
