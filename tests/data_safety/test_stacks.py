@@ -11,7 +11,7 @@ from tests.data_safety.search import check
 from tests.data_safety.stack_run import StackRun
 from tests.sampling import sampled
 
-SEEDS = 6  # `scripts/soak data --stacks` tries more
+SEEDS = 8  # `scripts/soak data --stacks` tries more
 DISAGREEMENTS = {
     "a renamed service crashes": "stack front,api started 1 order=stop-first; deploy 0=renamed+crashes; push",
     "a first release dies before it listens": "stack front,api started 1 order=stop-first dies-late",
@@ -59,3 +59,8 @@ def test_the_rollback_of_a_later_change_does_not_fail_a_deploy(changes, verdict)
             run.take(step)
         waited = answers_of(run.world).wait.progress["s_front0"]
     assert waited.verdict == getattr(waited, verdict)
+
+
+def test_a_failure_names_a_changed_service_that_awaits_its_health_check(process):
+    steps = parse("stack front,db started 1 order=stop-first good checked; deploy all=good 1=crashes")
+    assert process.apply(check, (steps, 239)) == ""

@@ -44,9 +44,9 @@ def test_a_failure_names_what_did_change_and_promises_nothing(up):
     assert "Still running: 1 task of the earlier version" in failed.err
 
 
-def test_the_advice_closes_only_the_old_one_of_two_ports(swarm, up):
+def test_the_old_one_of_two_ports_can_be_closed_alone(swarm, up):
     up("app:1", "image: 'admin:1', ports: ['8123:80']")
-    assert "8123:80/tcp'" in up("app:bad", "image: 'admin:1', ports: ['8124:80']").err
+    assert "publish-rm" not in up("app:bad", "image: 'admin:1', ports: ['8124:80']").err
     swarm("service", "update", "-d", "--publish-rm", "8123:80/tcp", "shop_other")
     listing = swarm("service", "ls").out
     assert "8123" not in listing

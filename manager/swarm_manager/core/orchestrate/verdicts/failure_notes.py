@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import awaits_proof, port_text, stack_of
+from swarm_manager.core.state.objects import awaits_proof, has_started, port_text, stack_of
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.update_states import ROLLING_BACK
@@ -72,9 +72,15 @@ def pruned_notes(view: View, failed: Service, is_visible: Callable[[Service], bo
         if service.retiring.pruned and any(map(view.is_ready, view.tasks_of_service(service.id).values())):
             yield f"{name_of(service)} still runs, and is removed when a deploy succeeds."
         elif ports := ", ".join(str(port.published_port) for port in lingering_ports(service)):
-            first = service.retiring.ports[0]
-            flag = f"--publish-rm {first.published_port}:{port_text(first, target=True)}"
-            yield f"{name_of(service)} still publishes {ports}, until a deploy succeeds or '{flag}' closes that."
+            yield f"{name_of(service)} still publishes {ports}, until a deploy succeeds{_way_to_close(service)}."
+
+
+def _way_to_close(service: Service) -> str:
+    """Advise the flag, unless it would also close a port that is to stay: it goes by the container's port."""
+    staying = {port_text(port, target=True) for port in service.spec.endpoint.ports}
+    leaving = sorted({port_text(port, target=True) for port in lingering_ports(service)})
+    flags = " ".join(f"--publish-rm {target}" for target in leaving)
+    return f" or '{flags}' closes that" if staying.isdisjoint(leaving) else ""
 
 
 def _what_serves(view: View, service: Service) -> str:
@@ -114,7 +120,8 @@ def _changed_with(view: View, failed: Service) -> list[Service]:
 
 def _runs_other_release(view: View, service: Service, version: int) -> bool:
     earlier = specs_until(service, version)
-    started = (task for task in view.tasks_of_service(service.id).values() if view.is_known_to_run(task))
+    tasks = view.tasks_of_service(service.id).values()
+    started = (task for task in tasks if has_started(task) and not view.node_is_gone(task.node_id))
     return bool(earlier) and bool(releases_of_tasks(started) - {release_of(earlier[-1])})
 
 
