@@ -6,7 +6,7 @@ create is `--env-add` of update, and so on.
 
 import itertools
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from swarm_api.files.bounded_file import ENV_FILE_BYTES
@@ -233,6 +233,15 @@ def _apply_placement(spec: ServiceSpec, flags: Flags) -> None:
         spec.rebalance = flags["rebalance"]
 
 
+def _warn_of_other_ports(removed: Sequence[PortConfig], endpoint: EndpointSpec) -> None:
+    """Warn if --publish-rm closes a published port other than the one that it names."""
+    for port in endpoint.ports:
+        named = {other.published_port for other in removed if _target(other) == _target(port)}
+        if named and port.published_port and named.isdisjoint({0, port.published_port}):
+            pair = f"{port.published_port}:{_target(port)}"
+            warn(f"--publish-rm goes by the container's port, so it closes {pair}; --publish-add opens that again.")
+
+
 def _target(port: PortConfig) -> str:
     return f"{port.target_port}/{label(PortConfig.Protocol, port.protocol)}"
 
@@ -245,6 +254,7 @@ def _apply_endpoint(spec: ServiceSpec, flags: Flags) -> None:
     added = [port for ports in flags.get("publish_add") or () for port in ports]
     gone = {_target(port) for ports in flags.get("publish_rm") or () for port in ports}
     warn_of_absent("publish", gone, map(_target, spec.endpoint.ports), "port with the target (the container's port)")
+    _warn_of_other_ports([port for ports in flags.get("publish_rm") or () for port in ports], spec.endpoint)
     replaced = {(p.published_port, p.protocol) for p in added if p.published_port}
     if flags.get("force_port"):
         if not added:

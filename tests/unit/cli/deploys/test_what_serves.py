@@ -51,3 +51,4 @@ def test_the_old_one_of_two_ports_can_be_closed_alone(swarm, up):
     listing = swarm("service", "ls").out
     assert "8123" not in listing
     assert "8124" in listing
+    assert "closes 8124:80" in swarm("service", "update", "-d", "--publish-rm", "8123:80", "shop_other").err
