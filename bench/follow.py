@@ -151,6 +151,8 @@ class _Run:
         if building.state != FollowStatus.STATE_DEPLOYING:
             raise BenchError("the attempt has ended before its failover")
         if failover == POWER_LOSS:
+            tasks = leader.run(["docker", "ps", "--format", '{{.Label "swarm.task.name"}}']).stdout.split()
+            print(f"  the leader goes down with {', '.join(sorted(tasks)) or 'no task'}", file=sys.stderr)
             leader.power_off()
         else:
             leader.kill(MANAGER)
