@@ -1558,7 +1558,6 @@ class UpdateStatus(_message.Message):
     FAILED_FIELD_NUMBER: _builtins.int
     AWAITS_IMAGES_OF_FIELD_NUMBER: _builtins.int
     RESUMES_WITH_IMAGE_OF_FIELD_NUMBER: _builtins.int
-    WAS_RESUMED_FOR_IMAGE_FIELD_NUMBER: _builtins.int
     STAYS_PAUSED_FIELD_NUMBER: _builtins.int
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
@@ -1569,8 +1568,6 @@ class UpdateStatus(_message.Message):
     """it is paused because tasks failed, or would have"""
     resumes_with_image_of: _builtins.str
     """the id of the service for lack of whose image it has failed"""
-    was_resumed_for_image: _builtins.bool
-    """that happens once, so that an image which nodes cannot pull ends it"""
     stays_paused: _builtins.bool
     """a user has paused it after it had failed"""
     accepted: _builtins.bool
@@ -1602,28 +1599,23 @@ class UpdateStatus(_message.Message):
         failed: _builtins.bool = ...,
         awaits_images_of: _abc.Iterable[_builtins.str] | None = ...,
         resumes_with_image_of: _builtins.str | None = ...,
-        was_resumed_for_image: _builtins.bool | None = ...,
         stays_paused: _builtins.bool | None = ...,
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "_was_resumed_for_image", b"_was_resumed_for_image", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "stays_paused", b"stays_paused", "was_resumed_for_image", b"was_resumed_for_image"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "_was_resumed_for_image", b"_was_resumed_for_image", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused", "was_resumed_for_image", b"was_resumed_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__resumes_with_image_of: _TypeAlias = _typing.Literal["resumes_with_image_of"]  # noqa: Y015
     _WhichOneofArgType__resumes_with_image_of: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of"]  # noqa: Y015
     _WhichOneofReturnType__stays_paused: _TypeAlias = _typing.Literal["stays_paused"]  # noqa: Y015
     _WhichOneofArgType__stays_paused: _TypeAlias = _typing.Literal["_stays_paused", b"_stays_paused"]  # noqa: Y015
-    _WhichOneofReturnType__was_resumed_for_image: _TypeAlias = _typing.Literal["was_resumed_for_image"]  # noqa: Y015
-    _WhichOneofArgType__was_resumed_for_image: _TypeAlias = _typing.Literal["_was_resumed_for_image", b"_was_resumed_for_image"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__resumes_with_image_of) -> _WhichOneofReturnType__resumes_with_image_of | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stays_paused) -> _WhichOneofReturnType__stays_paused | None: ...
-    @_typing.overload
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__was_resumed_for_image) -> _WhichOneofReturnType__was_resumed_for_image | None: ...
 
 Global___UpdateStatus: _TypeAlias = UpdateStatus  # noqa: Y015
 

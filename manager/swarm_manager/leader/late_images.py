@@ -37,7 +37,8 @@ class LateImages:
                 await changes.wait()
 
     async def _keep_looking(self, awaited: AwaitedImage, term: int) -> None:
-        pause_s = _FIRST_PAUSE_S
+        # A registry may show an image that nodes cannot pull, as when a quota is used up. Those tries get rarer too.
+        pause_s = min(max(_FIRST_PAUSE_S, awaited.tried_for_s), _MAX_PAUSE_S)
         while True:
             await asyncio.sleep(pause_s)
             await self.look_for(awaited, term)

@@ -124,3 +124,16 @@ def test_of_two_late_images_the_first_does_not_go_live_alone():
         assert running_releases(run) == {"1-good"}
         run.take(push)
         assert running_releases(run) == {"2-unpushed"}
+
+
+def test_an_update_whose_pull_fails_again_keeps_waiting():
+    with seeded_run(0, StackRun) as run:
+        *before, look, push = parse("stack front,api started 1 order=stop-first; deploy 0=unpushed; look; push")
+        for step in before:
+            run.take(step)
+        run.push()
+        del run.world.engines.registry["front/web:2-unpushed"]
+        run.take(look)
+        assert running_releases(run) == {"1-good"}
+        run.take(push)
+        assert "2-unpushed" in running_releases(run)

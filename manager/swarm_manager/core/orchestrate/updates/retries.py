@@ -44,7 +44,6 @@ def resume(status: UpdateStatus, message: str, at: Timestamp) -> None:
     status.failed = False
     status.message = message
     status.ClearField("resumes_with_image_of")
-    status.ClearField("was_resumed_for_image")
     status.ClearField("stays_paused")
 
 
@@ -68,6 +67,7 @@ class AwaitedImage(NamedTuple):
     owner: str  #: the name of the service that has the image, whose login counts
     image: str
     may_pull: bool
+    tried_for_s: int  #: from the update's start to its last resumption
 
 
 def images_to_look_for(view: View) -> Iterator[AwaitedImage]:
@@ -98,7 +98,6 @@ def go_on_with_image(view: View, arrived: AwaitedImage, changes: ChangeSetBuilde
         changes.update(task)
     if service.update_status.state in PAUSED:
         resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", changes.now)
-        service.update_status.was_resumed_for_image = True
         changes.update(service)
 
 
@@ -110,7 +109,8 @@ def lacks_image(task: Task) -> bool:
 def _image_of(owner: Service, paused: Service) -> AwaitedImage:
     container = owner.spec.task.container
     may_pull = container.pull_policy != container.PULL_POLICY_NEVER
-    return AwaitedImage(paused.id, name_of(owner), container.image, may_pull)
+    tried_for_s = max(paused.update_status.resumed_at.seconds - paused.update_status.started_at.seconds, 0)
+    return AwaitedImage(paused.id, name_of(owner), container.image, may_pull, tried_for_s)
 
 
 def _left_without_image(view: View, service: Service) -> list[Task]:

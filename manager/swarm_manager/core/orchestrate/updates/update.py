@@ -182,7 +182,7 @@ class Update:
             set_update_status(self._reconciler, UpdateStatus.STATE_ROLLBACK_PAUSED, f"rollback paused: {reason}")
         else:
             set_update_status(self._reconciler, UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
-            if all(map(lacks_image, failed)) and not self._status.was_resumed_for_image:
+            if all(map(lacks_image, failed)):
                 self._await_image()
         return True
 

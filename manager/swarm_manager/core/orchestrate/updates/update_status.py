@@ -30,7 +30,6 @@ def set_update_status(
     if starts:
         status.started_at.CopyFrom(reconciler.txn.now)
         status.ClearField("resumed_at")
-        status.ClearField("was_resumed_for_image")
         status.ignores_budget = False
     elif state not in PAUSED and not continues:
         status.completed_at.CopyFrom(reconciler.txn.now)
