@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.service_tasks import lingering_ports
@@ -34,12 +34,25 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
         yield _what_serves(view, service)
     if awaits_image(view, service):
         yield "The update goes on by itself when the image arrives."
+    elif service.update_status.stays_paused:
+        yield "A user has paused the update, so it goes on only when it is resumed."
+    if commit := _last_good_commit(view, service):
+        yield f"The last commit that worked is {commit}."
     if has_failed_on_data(view, service):
         yield (
             "The earlier version is not started again on those data: correct the new one, or roll back if the earlier "
             "one can still read them, or else after restoring a backup."
         )
     yield from overdue_notes(tasks_since_update(view, service))
+
+
+def _last_good_commit(view: View, service: Service) -> str:
+    """Return the hash of the last commit that worked, if the service's stack follows a repository."""
+    stack = view.named(STACK, stack_of(service))
+    if stack is None or view.named(STACK_FOLLOW, name_of(stack)) is None:
+        return ""
+    worked = last_that_worked(stack.history)
+    return worked.commit.partition(" ")[0] if worked else ""
 
 
 def has_failed_on_data(view: View, service: Service) -> bool:
