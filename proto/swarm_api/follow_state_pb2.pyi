@@ -179,7 +179,7 @@ class MissingInputs(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
     MOUNTS_FIELD_NUMBER: _builtins.int
-    FOLDERS_FIELD_NUMBER: _builtins.int
+    DOUBTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """without a value or a default"""
@@ -201,8 +201,8 @@ class MissingInputs(_message.Message):
         """likewise; sources that are not committed, and that no service may write"""
 
     @_builtins.property
-    def folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the other sources that are not committed, which start empty"""
+    def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each lack that may be meant, such as a folder for data"""
 
     def __init__(
         self,
@@ -212,11 +212,11 @@ class MissingInputs(_message.Message):
         files: _abc.Iterable[_builtins.str] | None = ...,
         env_files: _abc.Iterable[_builtins.str] | None = ...,
         mounts: _abc.Iterable[_builtins.str] | None = ...,
-        folders: _abc.Iterable[_builtins.str] | None = ...,
+        doubts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "folders", b"folders", "mounts", b"mounts", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["doubts", b"doubts", "env_files", b"env_files", "files", b"files", "mounts", b"mounts", "submodules", b"submodules", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -233,7 +233,7 @@ class DeployedCommit(_message.Message):
     MISSING_FIELD_NUMBER: _builtins.int
     ORPHANS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
-    NEW_FOLDERS_FIELD_NUMBER: _builtins.int
+    OPEN_DOUBTS_FIELD_NUMBER: _builtins.int
     commit: _builtins.str
     """as in a stack's history: "1a2b3c4 Add coupons" """
     revision: _builtins.int
@@ -251,8 +251,8 @@ class DeployedCommit(_message.Message):
         """the first of the other warnings that `up` would have printed"""
 
     @_builtins.property
-    def new_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """those of `missing.folders` that the commit before it did not lack"""
+    def open_doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of `missing.doubts` that a commit has added, and no person has accepted"""
 
     def __init__(
         self,
@@ -262,11 +262,11 @@ class DeployedCommit(_message.Message):
         missing: Global___MissingInputs | None = ...,
         orphans: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
-        new_folders: _abc.Iterable[_builtins.str] | None = ...,
+        open_doubts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "missing", b"missing", "new_folders", b"new_folders", "orphans", b"orphans", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "missing", b"missing", "open_doubts", b"open_doubts", "orphans", b"orphans", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from swarm_api.compose._notes import UnsetWarning
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.convert_mounts import folder_of
+from swarm_api.compose.convert_service import environment
 from swarm_api.compose.load import Project
 from swarm_api.compose.nested_folders import is_empty
 from swarm_api.compose.paths import is_remote
@@ -47,7 +48,7 @@ def missing_inputs(job: Job, project: Project, files: CloneFiles, builds: Sequen
         variables=_names(_unset_variables(project)),
         env_files=_names(files.absent_env_files),
         mounts=_names(name for name, is_writable in absent.items() if not is_writable),
-        folders=_names(name for name, is_writable in absent.items() if is_writable),
+        doubts=_names(set(_doubts(project, [name for name, is_writable in absent.items() if is_writable]))),
         submodules=_names(filter(is_used, job.submodules)),
         files=_names(name for name in job.filtered if is_used(name) and _is_placeholder(Path(job.clone, name))),
     )
@@ -85,6 +86,16 @@ def _absent_sources(job: Job, project: Project) -> dict[str, bool]:
         if not (project.files.exists(source) or any(map(Path(name).is_relative_to, job.submodules))):
             absent[name] = any(source.is_relative_to(other) or other.is_relative_to(source) for other in writable)
     return absent
+
+
+def _doubts(project: Project, data_folders: Iterable[str]) -> Iterator[str]:
+    """Yield the lacks that may be meant. A follow stores these sentences, so a reworded one counts as new."""
+    for path in data_folders:
+        yield f"{path} is not in git, so it is mounted as a folder for data, and starts empty."
+    for short, service in project.services.items():
+        variables = environment(project, Section(service, ("services", short), Warnings(project.document)))
+        for name in (name for name, value in variables.items() if value is None):
+            yield f"The follow has no value for {name}, so containers do not get that variable."
 
 
 def _unset_variables(project: Project) -> set[str]:

@@ -80,10 +80,12 @@ async def test_a_mounted_path_is_missing_if_it_is_not_committed_and_no_service_m
     compose = """
     services:
       web: {image: web, volumes: ['./dist:/dist:ro', './uploads:/uploads:ro', './www:/www:ro']}
-      api: {image: api, volumes: ['./uploads:/uploads', './data:/data']}
+      api: {image: api, volumes: ['./uploads:/uploads', './data:/data'], environment: [TOKEN, MODE=live]}
     """
     server.commit({"compose.yaml": compose, "www/index.html": "hello"})
     attempt = Attempt()
     await attempt.run(over_https(server))
     assert attempt.requests[-1].missing_inputs.mounts == ["dist"]
-    assert attempt.requests[-1].missing_inputs.folders == ["data", "uploads"]
+    variable, *folders = attempt.requests[-1].missing_inputs.doubts
+    assert "no value for TOKEN" in variable
+    assert [doubt.split()[0] for doubt in folders] == ["data", "uploads"]

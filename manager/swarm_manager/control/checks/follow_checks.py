@@ -13,7 +13,7 @@ from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows import attempts
-from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, newly_missing
+from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, describe_refusal, newly_missing
 from swarm_manager.core.follows.status import resumption
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, request_of
@@ -53,7 +53,7 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
     if consents or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
-    if missing := " ".join(describe_missing(request.name, newly_missing(view, follow, request))):
+    if missing := describe_refusal(request.name, newly_missing(view, follow, request)):
         raise RefusedError(
             missing.removesuffix("."),
             Remedy(

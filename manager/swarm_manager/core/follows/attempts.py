@@ -120,8 +120,9 @@ def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> Sta
     _end(changed.attempt, DEPLOYED, "", now)
     changed.attempt.revision = commit.revision
     changed.deployed.CopyFrom(commit)
-    if follow.HasField("deployed"):
-        changed.deployed.new_folders[:] = sorted(set(commit.missing.folders) - set(follow.deployed.missing.folders))
+    if follow.HasField("deployed") and not follow.accepts_missing:
+        accepted = set(follow.deployed.missing.doubts) - set(follow.deployed.open_doubts)
+        changed.deployed.open_doubts[:] = sorted(set(commit.missing.doubts) - accepted)
     changed.ClearField("accepts_missing")
     changed.may_overwrite = True
     return changed

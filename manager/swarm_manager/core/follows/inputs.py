@@ -8,7 +8,6 @@ from swarm_api.follow_state_pb2 import MissingInputs, StackFollow
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.text._file_names import listed
 
-from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -51,11 +50,17 @@ def describe_missing(stack: str, missing: MissingInputs) -> Iterator[str]:
         yield f"A follow cannot read files in Git LFS or git-crypt: {listed(missing.files)}; {advice}."
     if missing.mounts:
         yield f"The commit mounts {listed(missing.mounts)}, which is not in git; commit it, or build it into an image."
-    if missing.env_files:
-        yield (
-            f"The commit needs a new env file that is not in git, {listed(missing.env_files)}; "
-            f"give its variables with 'swarm-cli stack follow {stack} --env-file FILE --overwrite'."
-        )
+
+
+def describe_refusal(stack: str, missing: MissingInputs) -> str:
+    """Say why a commit that newly lacks these inputs fails. Env files come last, since their consent covers all."""
+    others = " ".join(describe_missing(stack, missing))
+    if others or not missing.env_files:
+        return others
+    return (
+        f"The commit needs a new env file that is not in git, {listed(missing.env_files)}; "
+        f"give its variables with 'swarm-cli stack follow {stack} --env-file FILE --overwrite'."
+    )
 
 
 def describe_orphan(name: str) -> str:
@@ -70,11 +75,7 @@ def warnings_of(view: View, follow: StackFollow) -> list[str]:
         return []
     services = (view.named(SERVICE, name) for name in deployed.orphans)
     orphans = [describe_orphan(name_of(service)) for service in services if service and not service.pending_delete]
-    missing = copy_of(deployed.missing)
-    missing.ClearField("env_files")  # a person has given their variables
-    # Nothing tells a new folder for data from the forgotten output of a build.
-    empty = [
-        f"{path} is not in git, so it is mounted as a folder for data, and starts empty."
-        for path in deployed.new_folders
-    ]
-    return [*describe_missing(name_of(follow), missing), *empty, *orphans, *deployed.warnings]
+    doubts = list(deployed.open_doubts)
+    if doubts:
+        doubts.append(f"If that is meant, accept it with 'swarm-cli stack follow {name_of(follow)} --overwrite'.")
+    return [*describe_missing(name_of(follow), deployed.missing), *doubts, *orphans, *deployed.warnings]

@@ -142,10 +142,12 @@ async def test_the_variables_stand_in_for_a_new_env_file_only_with_consent(shop)
     assert warnings(shop) == ""
 
 
-async def test_a_commit_that_adds_an_empty_folder_has_a_warning(shop):
-    await push(shop, deploy_of("1", missing_inputs={"folders": ["data"]}))
+async def test_a_new_lack_that_may_be_meant_is_a_warning_until_it_is_accepted(shop):
+    await push(shop, deploy_of("1", missing_inputs={"doubts": ["Old."]}))
     assert warnings(shop) == ""
-    await push(shop, deploy_of("2", missing_inputs={"folders": ["build", "data"]}))
-    assert warnings(shop).startswith("build is not in git")
-    await push(shop, deploy_of("3", missing_inputs={"folders": ["build", "data"]}))
+    for version in "23":
+        await push(shop, deploy_of(version, missing_inputs={"doubts": ["New.", "Old."]}))
+        assert warnings(shop).startswith("New. If that is meant")
+    await change(shop, overwrite=True)
+    await shop.poll()
     assert warnings(shop) == ""
