@@ -6,6 +6,7 @@ engine's events arrive from a thread of the runtime.  Decisions about tasks are 
 
 import asyncio
 import contextlib
+import copy
 import os
 import signal
 import time
@@ -380,7 +381,15 @@ class Agent:
             self._spawn(self.describe())
         elif isinstance(event, events.EngineDown) and (was_up or not self.described.is_set()):
             log.warning("engine down", reason=event.reason)
+            self._report_engine_error(event.reason)
             self._spawn(self.describe())
+
+    def _report_engine_error(self, error: str) -> None:
+        """Tell the managers at once, because a new description first waits for the engine that hangs."""
+        if self.described.is_set():
+            self.description = copy.deepcopy(self.description)
+            self.description.engine_error = error
+            self.has_updates.set()
 
     async def _describe_loop(self) -> None:
         while True:
