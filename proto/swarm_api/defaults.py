@@ -26,6 +26,7 @@ MAX_DRAIN_S = 60.0  # a task that has to stop waits no longer for other nodes to
 MAX_LAG_S = 10.0  # nor for a node whose daemon runs and is further behind
 MAX_REQUEST_DRAIN_S = 10.0  # nor, after that, for the requests that it has from proxies
 MAX_START_DELAY_S = 2.0  # a new task waits no longer for other nodes to learn its addresses
+ENGINE_LOST_AFTER_S = 25  # longer than a restart of Docker takes
 ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager
 

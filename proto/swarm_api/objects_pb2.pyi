@@ -562,6 +562,7 @@ class Node(_message.Message):
     FORCED_TASK_IDS_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
     IS_SEARCHED_FIELD_NUMBER: _builtins.int
+    ENGINE_SILENCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     """the role in its current certificate"""
@@ -613,6 +614,8 @@ class Node(_message.Message):
     def reboot(self) -> Global___NodeReboot:
         """set until a rolling reboot has finished with it"""
 
+    @_builtins.property
+    def engine_silence(self) -> Global___EngineSilence: ...
     def __init__(
         self,
         *,
@@ -634,16 +637,43 @@ class Node(_message.Message):
         forced_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         reboot: Global___NodeReboot | None = ...,
         is_searched: _builtins.bool | None = ...,
+        engine_silence: Global___EngineSilence | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "is_searched", b"is_searched", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "engine_silence", b"engine_silence", "former_spec", b"former_spec", "is_searched", b"is_searched", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "is_searched", b"is_searched", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "engine_silence", b"engine_silence", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "is_searched", b"is_searched", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_searched: _TypeAlias = _typing.Literal["is_searched"]  # noqa: Y015
     _WhichOneofArgType__is_searched: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_searched) -> _WhichOneofReturnType__is_searched | None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
+
+@_typing.final
+class EngineSilence(_message.Message):
+    """A node is up, but its engine does not answer."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SINCE_FIELD_NUMBER: _builtins.int
+    IS_LASTING_FIELD_NUMBER: _builtins.int
+    is_lasting: _builtins.bool
+    """it takes longer than a restart of Docker, so the node's tasks without data are replaced"""
+    @_builtins.property
+    def since(self) -> _timestamp_pb2.Timestamp: ...
+    def __init__(
+        self,
+        *,
+        since: _timestamp_pb2.Timestamp | None = ...,
+        is_lasting: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_lasting", b"is_lasting", "since", b"since"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EngineSilence: _TypeAlias = EngineSilence  # noqa: Y015
 
 @_typing.final
 class NodeReboot(_message.Message):

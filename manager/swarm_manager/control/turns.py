@@ -18,11 +18,10 @@ from swarm_api.states import is_folder
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.access.changes import changes_access
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.routes.declared import declared
 from swarm_manager.core.routes.nodes import routing_config
 from swarm_manager.core.routes.own_router import reads_labels, routing_ports
-from swarm_manager.core.state.objects import mentions_routes, node_ports
+from swarm_manager.core.state.objects import mentions_routes, names_an_address, node_ports
 from swarm_manager.core.state.snapshot import View
 
 

@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.addresses import address_number, pool_range
 from swarm_manager.core.allocate.fixed_addresses import chosen_addresses
 from swarm_manager.core.state.objects import claimed_address, is_assigned, is_live, published_ports
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 from swarm_manager.core.state.transaction import Transaction
 
@@ -65,7 +66,7 @@ def early_starts(old: View, new: View) -> list[str]:
     """
 
     def is_stopping(task: Task) -> bool:
-        is_held = is_live(task) and is_assigned(task) and not new.node_is_gone(task.node_id)
+        is_held = is_live(task) and is_assigned(task) and not is_beyond_control(new, task)
         return is_held and not _is_wanted(task) and task.turn != Task.TURN_MISSED
 
     def is_released(task: Task | None) -> bool:

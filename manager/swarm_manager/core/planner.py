@@ -37,6 +37,7 @@ from swarm_manager.core.orchestrate.slot_data.proven_copies import give_proven_m
 from swarm_manager.core.orchestrate.slot_data.recreation import recreate_lost_replicas
 from swarm_manager.core.orchestrate.slots.budget import charge_plan, has_budget
 from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.slots.engine_silence import note_engine_silence
 from swarm_manager.core.orchestrate.slots.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.slots.parted_tasks import services_left_behind
 from swarm_manager.core.orchestrate.slots.reap import reap_networks
@@ -97,7 +98,7 @@ class Timers:
             self._at_ns[service_id] = ns(at)
 
     def due(self, now: Timestamp) -> set[str]:
-        """The services and networks to plan now. They stay due until a plan has covered them."""
+        """The services, networks and nodes to plan now. They stay due until a plan has covered them."""
         return {service_id for service_id, at_ns in self._at_ns.items() if at_ns <= ns(now)}
 
     def next_at(self) -> Timestamp | None:
@@ -136,6 +137,8 @@ def plan(
     txn.suspects = suspects
     scope = _everything(snapshot, covers) if isinstance(dirty, All) else _scope_of(snapshot, dirty, covers)
     scope.services, scope.networks = set(filter(covers, scope.services)), set(filter(covers, scope.networks))
+    for node_id in sorted(scope.nodes):
+        note_engine_silence(txn, node_id)
     for network_id in sorted(scope.networks):
         if (network := txn.networks.get(network_id)) is not None:
             allocate_network(txn, network)
@@ -164,7 +167,7 @@ def plan(
     leaving = set(filter(covers, snapshot.leaving_networks))
     reap_networks(txn, leaving)
     wakes = {object_id: timestamp(at_ns) for object_id, at_ns in txn.wakes_ns.items()}
-    planned = frozenset(scope.services | scope.networks | leaving)
+    planned = frozenset(scope.services | scope.networks | scope.nodes | leaving)
     return Plan(txn.changes(), min(wakes.values(), key=ns, default=None), wakes, planned)
 
 

@@ -16,7 +16,7 @@ from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.allocate.address_review import address_refusals, address_warnings
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
+from swarm_manager.core.state.objects import names_an_address
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 

@@ -29,11 +29,6 @@ def chosen_addresses(spec: TaskSpec, network_id: str) -> tuple[str, str]:
     return ipv4, next((str(IPv6Address(address)) for address in chosen if ":" in address), "")
 
 
-def names_an_address(spec: TaskSpec) -> bool:
-    """Return whether such a task has to end before its successor can start."""
-    return any(joined.addresses for joined in spec.networks)
-
-
 def services_with_addresses(view: View, network_id: str) -> list[Service]:
     """Return the services that name an address in the network, without removed ones."""
     members = (view.services[service_id] for service_id in sorted(view.services_in_network(network_id)))

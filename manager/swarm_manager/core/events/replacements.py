@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 
@@ -66,7 +67,7 @@ def _cause_of_failure(task: Task) -> Cause:
 
 def _cause_of_departure(view: View, old: Task) -> Cause:
     """Why a task that had not ended by itself had to go."""
-    if old.node_id and view.node_is_gone(old.node_id):
+    if old.node_id and is_beyond_control(view, old):
         return Cause.NODE_LOST
     if has_lost_partner(view, old):
         return Cause.PARTNER

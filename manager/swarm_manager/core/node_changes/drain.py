@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.slots.healing import eviction_blocked
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.volumes.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 _MAX_NAMED = 10
@@ -31,9 +32,9 @@ class DrainState(NamedTuple):
 
 def drain_state(view: View, node_id: str) -> DrainState:
     """Find the tasks that keep a drain from being done."""
-    # A node that is down never reports that a task has stopped.
+    # A node that is down, or has lost its engine, never reports that a task has stopped.
     held = (task for task in view.tasks_on_node(node_id).values() if is_live(task) and not _rests(task))
-    left = [task for task in held if is_wanted(task) or not view.node_is_gone(node_id)]
+    left = [task for task in held if is_wanted(task) or not is_beyond_control(view, task)]
     waiting = (task for task in view.unassigned.values() if task.slot and is_wanted(task))
     pending = [task for task in waiting if _comes_from(view, task, node_id)]
     stuck = {} if left else without_place(view, (task for task in pending if not _follows_a_move(view, task)))

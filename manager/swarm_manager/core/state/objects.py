@@ -9,7 +9,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.routing.labels._forward_auth import auth_hosts
-from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import (
@@ -177,3 +177,8 @@ def networks_of_service(service: Service) -> set[str]:
 def left_network(service: Service) -> str:
     """Return the engines' network from which a standalone container is disconnected, or nothing."""
     return service.spec.annotations.labels.get(LEFT_NETWORK_LABEL, "")
+
+
+def names_an_address(spec: TaskSpec) -> bool:
+    """Return whether such a task has to end before its successor can start."""
+    return any(joined.addresses for joined in spec.networks)

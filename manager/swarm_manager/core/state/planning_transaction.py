@@ -8,6 +8,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import KINDS, Stored
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_NETWORK,
+    OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
     OBJECT_KIND_TASK,
     OBJECT_KIND_VOLUME,
@@ -26,6 +27,7 @@ M = TypeVar("M", bound=Message)
 
 #: The kinds a plan writes. An object comes after those it refers to, so that each prefix of a plan is a valid state.
 _WRITE_ORDER: tuple[ObjectKind.ValueType, ...] = (
+    OBJECT_KIND_NODE,
     OBJECT_KIND_NETWORK,
     OBJECT_KIND_SERVICE,
     OBJECT_KIND_VOLUME,

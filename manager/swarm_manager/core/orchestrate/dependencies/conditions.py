@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.specs.task_template import or_superseded, ou
 from swarm_manager.core.orchestrate.workloads.jobs import job_progress
 from swarm_manager.core.releases import is_admitted
 from swarm_manager.core.state.objects import is_assigned, is_healthy, is_live
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -106,7 +107,7 @@ def is_active(view: View, task: Task) -> bool:
 
 
 def _was_given_up(view: View, task: Task) -> bool:
-    return is_live(task) and not is_wanted(task) and view.node_is_gone(task.node_id)
+    return is_live(task) and not is_wanted(task) and is_beyond_control(view, task)
 
 
 def _earlier_version_meets(

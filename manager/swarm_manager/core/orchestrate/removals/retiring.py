@@ -39,6 +39,7 @@ from swarm_manager.core.state.objects import (
 )
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.retiring import retiring_services
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
 
@@ -112,7 +113,7 @@ def _can_serve(view: View, heir: Service) -> bool:
 
 def _placed_tasks(view: View, service_id: str) -> list[Task]:
     live = filter(is_live, view.tasks_of_service(service_id).values())
-    return [task for task in live if is_assigned(task) and not view.node_is_gone(task.node_id)]
+    return [task for task in live if is_assigned(task) and not is_beyond_control(view, task)]
 
 
 def _names_of_others(view: View, service: Service, network_id: str) -> Iterator[str]:

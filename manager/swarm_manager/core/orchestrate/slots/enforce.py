@@ -27,6 +27,7 @@ from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_assigned
+from swarm_manager.core.state.silent_engines import is_lost_with_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import is_held
 
@@ -96,6 +97,8 @@ class NodeRules:
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
+        if node.description.engine_error and is_lost_with_engine(view, task) and not self._waits_for(node):
+            return Stay.LOST
         if self._recreates and has_lost_volume(view, task, node):  # a leader died in the middle of its plan
             return Stay.MUST_STOP
         if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
@@ -109,6 +112,9 @@ class NodeRules:
         if view.volumes and lacks_written_folder(view, task):
             return Stay.MUST_LEAVE
         return Stay.MUST_LEAVE if self.is_parted(view, task) else Stay.MAY_STAY
+
+    def _waits_for(self, node: Node) -> bool:
+        return self._keeps_disconnected and node.spec.availability != NodeAvailability.NODE_AVAILABILITY_DRAIN
 
     def is_parted(self, view: View, task: Task) -> bool:
         """Say whether the task lacks a network to which services that it could reach have moved."""

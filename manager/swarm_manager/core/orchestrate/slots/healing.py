@@ -1,5 +1,7 @@
 """Keeps one slot running: replaces tasks that ended, were lost or must leave their node."""
 
+from itertools import filterfalse
+
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.specs_pb2 import ServiceSpec
@@ -11,11 +13,11 @@ from swarm_api.types_pb2 import (
     TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
     RestartPolicy,
     UpdateConfig,
 )
 
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
@@ -29,7 +31,8 @@ from swarm_manager.core.orchestrate.specs.spec_changes import monitor_ns
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, was_proven
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, names_an_address, was_proven
+from swarm_manager.core.state.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -43,6 +46,7 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     withdraw_outdated_successor(reconciler, slot)
     settle_stand_in(reconciler, slot, is_outdated)
     _settle_turn(reconciler, slot, rules)
+    _replace_stuck_starts(reconciler, slot)
     _replace_lost(reconciler, slot, rules, is_outdated)
     _release_volumes(reconciler, slot, rules)
     _replace_ended(reconciler, slot, is_outdated)
@@ -59,6 +63,8 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
         if not is_live(task) or rules.verdict(reconciler.txn, task) is Stay.MAY_STAY:
             continue
         is_due = is_outdated(task) or (reconciler.is_held(task) and _is_updating(reconciler))
+        if _is_needed_without_engine(reconciler, rules, task, is_due=is_due):
+            continue
         if is_due or not may_run_on(reconciler, slot, rules, task):
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
         elif reconciler.restart.condition == RestartPolicy.CONDITION_NONE or reconciler.restart.max_attempts:
@@ -66,6 +72,18 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
             slot.tasks[task.id] = ask(reconciler.txn, task, ns(reconciler.txn.nodes[task.node_id].status.since))
     _replace_ended(reconciler, slot, is_outdated)
     finish_replacement(reconciler, slot)
+
+
+def _is_needed_without_engine(reconciler: ServiceReconciler, rules: NodeRules, task: Task, *, is_due: bool) -> bool:
+    """Say whether a global service keeps this task. An update gives it up once the new release serves elsewhere."""
+    txn = reconciler.txn
+    if not serves_without_engine(txn, task):
+        return False
+    node = txn.nodes[task.node_id]
+    if node.spec.availability == NODE_AVAILABILITY_DRAIN or not rules.keep_task(node, task):
+        return False
+    current = filterfalse(reconciler.is_outdated, txn.tasks_of_service(task.service_id).values())
+    return not (is_due and any(map(txn.is_ready, current)))
 
 
 def _is_updating(reconciler: ServiceReconciler) -> bool:
@@ -96,7 +114,7 @@ def replace(
     if len(wanted) > 1 and wanted[-1].id == old.id:  # a replacement that has not taken over yet, and never will
         reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
         old = wanted[-2]
-    if order == UpdateConfig.ORDER_STOP_FIRST:
+    if order == UpdateConfig.ORDER_STOP_FIRST and not serves_without_engine(reconciler.txn, old):
         if turn and reconciler.knows_turns_and_proofs and _is_under_way(reconciler, slot, old):
             return reconciler.create(slot, replaces=old, is_update=is_update, turn=turn)
         old = reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
@@ -105,7 +123,7 @@ def replace(
 
 def _is_under_way(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool:
     """Say whether the task works, or may be about to: it has started, or restarts a release that has worked."""
-    is_lost = is_assigned(task) and reconciler.txn.node_is_gone(task.node_id)
+    is_lost = is_assigned(task) and is_beyond_control(reconciler.txn, task)
     if is_lost or not is_live(task) or task.status.container.exited or task.status.waiting_for:
         return False
     if has_started(task) or task.falls_back:
@@ -166,7 +184,9 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
     is_move, stay = successor.turn == Task.TURN_OF_MOVE, rules.verdict(txn, old)
     if stay is Stay.MAY_STAY and successor.evades_network_fault and is_assigned(old):
         stay = Stay.MUST_LEAVE  # `should_move` asks for no move while one is under way
-    if rules.verdict(txn, successor) is Stay.LOST or (is_move and stay is Stay.MAY_STAY):
+    is_needless = is_move and stay is Stay.MAY_STAY
+    must_start_first = serves_without_engine(txn, old)
+    if rules.verdict(txn, successor) is Stay.LOST or is_needless or must_start_first:
         reconciler.set_desired(slot, successor, TASK_STATE_SHUTDOWN)
     elif stay is Stay.MUST_LEAVE and not eviction_blocked(txn, old):
         # Anyone who empties a node has agreed that what fits nowhere else goes down.
@@ -183,6 +203,16 @@ def _is_evicted(view: View, rules: NodeRules, task: Task) -> bool:
     if is_ordered or rules.keep_task(node, task):
         return is_ordered or not rules.is_parted(view, task)
     return not NodeRules(Service(spec=ServiceSpec(task=task.spec))).allow(node)
+
+
+def _replace_stuck_starts(reconciler: ServiceReconciler, slot: Slot) -> None:
+    """Give up the tasks of a lost engine that have yet to start or to take over, whatever the restart policy."""
+    wanted = slot.wanted()
+    lost = (
+        task for task in wanted if is_live(task) and is_assigned(task) and is_lost_with_engine(reconciler.txn, task)
+    )
+    stuck = [task for task in lost if task.status.state < TASK_STATE_STARTING or task.id != wanted[0].id]
+    _replace_now(reconciler, slot, stuck)
 
 
 def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdated: Test) -> None:

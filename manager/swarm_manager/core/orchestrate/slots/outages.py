@@ -8,6 +8,8 @@ Theory of operation
     A stand-in with data or a fixed address takes those over, and so does that of a job or a standalone container.
     The plan that assigns such a one to a node also gives the old task up.
 
+    A task whose engine is lost gets a stand-in too, but keeps its traffic until then (`state/silent_engines.py`).
+
     The task of a global service has no stand-in.  The service converges and is updated without it.
 """
 
@@ -18,22 +20,24 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.states import has_left, is_rebooting, is_standalone, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
 
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reap import orphaned_at_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_proven
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_proven, is_serving, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import is_beyond_control, serves_without_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 
 def may_run_on(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, task: Task) -> bool:
-    """Say whether the task's node is down, and should keep the task if it returned now."""
+    """Say whether the task's node or engine is lost, and should keep the task if it returned now."""
     txn = reconciler.txn
+    if task.slot and serves_without_engine(txn, task):
+        return not has_lost_partner(txn, task)
     node = txn.nodes.get(task.node_id)
     if node is None or not txn.node_is_gone(node.id) or has_left(node):
         return False
@@ -71,14 +75,14 @@ def settle_stand_in(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test
         decision = restart_decision(slot, stand_in, reconciler.restart_of(old), is_outdated)
         is_final = not decision.replace and txn.node_is_gone(old.node_id)
         reconciler.set_desired(slot, old if is_final else stand_in, TASK_STATE_SHUTDOWN)
-    elif txn.node_is_gone(stand_in.node_id) or (not is_proven(stand_in) and _has_returned(reconciler, slot, old)):
+    elif is_beyond_control(txn, stand_in) or (not is_proven(stand_in) and _has_returned(reconciler, slot, old)):
         reconciler.set_desired(slot, stand_in, TASK_STATE_SHUTDOWN)
 
 
 def _has_returned(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool:
     """Say whether the task has outlived its node's absence. The node is asked, because it may have rebooted."""
     txn = reconciler.txn
-    if not is_live(task) or txn.node_is_gone(task.node_id):
+    if not is_live(task) or is_beyond_control(txn, task):
         return False
     if not task.status.HasField("roll_call_ns"):
         return True
@@ -95,7 +99,7 @@ def _takes_over_at_once(stand_in: Task) -> bool:
 def is_needless(view: View, task: Task) -> bool:
     """Say whether the task stands in for one whose node has come back."""
     old = view.tasks.get(task.replaces) if task.stands_in else None
-    return old is not None and is_wanted(old) and not (is_live(old) and view.node_is_gone(old.node_id))
+    return old is not None and is_wanted(old) and not (is_live(old) and is_beyond_control(view, old))
 
 
 def give_up_replaced(txn: PlanningTransaction, assigned: Iterable[Task]) -> None:
@@ -120,8 +124,16 @@ def as_listed_by_0_2(view: View, task: Task) -> Task:
 
 def is_left_out(view: View, rules: NodeRules, task: Task) -> bool:
     """Say whether a global service or job does without this task until its node returns."""
-    if task.slot or not is_live(task) or not view.node_is_gone(task.node_id):
+    if task.slot or not is_live(task) or not is_beyond_control(view, task):
+        return False
+    if not view.node_is_gone(task.node_id) and _serves_there(view, task):
         return False
     if not is_assigned(task):  # the node went before it got the task
         return task.node_id in view.nodes and not is_rebooting(view.nodes[task.node_id])
     return rules.verdict(view, task) is Stay.LOST
+
+
+def _serves_there(view: View, task: Task) -> bool:
+    """Say whether the service still gets traffic on the task's node, so that its release there matters."""
+    on_node = view.tasks_on_node(task.node_id).values()
+    return any(other.service_id == task.service_id and is_serving(other) for other in on_node)

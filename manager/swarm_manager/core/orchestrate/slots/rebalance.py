@@ -31,13 +31,12 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.data.mounts import has_local_volumes
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget, unavailable
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_proven
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_proven, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns

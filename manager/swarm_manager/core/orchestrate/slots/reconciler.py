@@ -26,6 +26,7 @@ from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 
@@ -85,7 +86,7 @@ def is_end_awaited(view: View, task: Task) -> bool:
     """Say whether the task's end is worth waiting for: its node will report it, or ends it on a disconnect."""
     if not is_live(task) or not is_assigned(task):
         return False
-    return stops_on_disconnect(task.spec) or not view.node_is_gone(task.node_id)
+    return stops_on_disconnect(task.spec) or not is_beyond_control(view, task)
 
 
 class ServiceReconciler:

@@ -17,6 +17,7 @@ from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import has_lost_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -49,6 +50,8 @@ class RollCall:
         status = task.status
         if status.state < TASK_STATE_STARTING:  # it answers once it has started
             return ns(task.meta.created_at) < self._lost_ns
+        if has_lost_engine(self._txn, task.node_id):  # its node cannot answer, but would report its end
+            return False
         heard_ns = max(ns(status.timestamp), status.roll_call_ns)
         return status.HasField("roll_call_ns") and heard_ns < self._doubted_ns(task)
 

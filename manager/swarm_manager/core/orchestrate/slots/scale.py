@@ -13,6 +13,7 @@ from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.silent_engines import is_beyond_control
 
 # Replicated services
 
@@ -49,7 +50,7 @@ def _add(reconciler: ServiceReconciler, count: int) -> None:
     def is_occupied(slot: Slot) -> bool:
         return any(
             task.desired_state <= TASK_STATE_RUNNING
-            or (not has_data and is_live(task) and not reconciler.txn.node_is_gone(task.node_id))
+            or (not has_data and is_live(task) and not is_beyond_control(reconciler.txn, task))
             for task in slot.tasks.values()
         )
 

@@ -25,16 +25,19 @@ from swarm_manager.core.schedule.pipeline import (
     place,
     waits_for_node,
 )
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import lacks_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
 
 
 def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
     """Say whether only the outgoing task keeps its successor from starting."""
+    if lacks_engine(view, outgoing.node_id) and is_serving(outgoing):
+        return False  # it would lose its traffic, but not stop
     if task.status.state == TASK_STATE_READY:
-        return not view.node_is_gone(task.node_id)
+        return not (view.node_is_gone(task.node_id) or lacks_engine(view, task.node_id))
     if needs_address_of(view, task, outgoing):
         return fits_without(view, task, outgoing) or _lacks_only_addresses(view, task)
     return waits_for_node(task) and _trades_places(view, task, outgoing)

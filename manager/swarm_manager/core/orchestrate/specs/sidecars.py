@@ -12,6 +12,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 
@@ -32,7 +33,7 @@ def with_partner(txn: PlanningTransaction, task: Task) -> tuple[Task, str]:
     if service_id is None:
         return task, f"Waits for service {name}, whose network it shares and which does not exist."
     partners = [other for other in txn.tasks_of_service(service_id).values() if _belong_together(task, other)]
-    partners = [other for other in partners if not txn.node_is_gone(other.node_id)]
+    partners = [other for other in partners if not is_beyond_control(txn, other)]
     if not partners:
         which = f"task {task.slot} of service {name}" if task.slot else f"a task of service {name} on its node"
         return task, f"Waits for {which}, whose network it shares, to start."

@@ -23,6 +23,7 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_STARTING
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns
 
@@ -106,4 +107,4 @@ def _stuck_at_ns(txn: PlanningTransaction, service: Service) -> int:
 
 
 def _has_container(view: View, task: Task) -> bool:
-    return is_live(task) and task.status.state >= TASK_STATE_STARTING and not view.node_is_gone(task.node_id)
+    return is_live(task) and task.status.state >= TASK_STATE_STARTING and not is_beyond_control(view, task)

@@ -15,7 +15,6 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, UpdateConfig
 
 from swarm_manager.core.allocate.allocator import needs_address_of
-from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replace
 from swarm_manager.core.orchestrate.slots.reconciler import Slot, created_ns
@@ -36,7 +35,7 @@ from swarm_manager.core.orchestrate.updates.slot_states import Side, SlotState, 
 from swarm_manager.core.orchestrate.updates.update_failures import fallback_for
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
-from swarm_manager.core.state.objects import is_live, is_proven, was_proven
+from swarm_manager.core.state.objects import is_live, is_proven, names_an_address, was_proven
 from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import ROLLING_BACK
 

@@ -1,0 +1,53 @@
+"""Which tasks are given up because their node's engine is silent (`orchestrate/slots/engine_silence.py`).
+
+Such a node can neither start nor stop a container. Unlike a lost node, it still passes traffic on, and it sees when a
+task's process ends.
+"""
+
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec._disconnect import stops_on_disconnect
+from swarm_api.spec._first_start import may_get_data, works_on_local_data
+from swarm_api.spec.written_data import is_local, is_of_one_task
+from swarm_api.states import is_standalone
+from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_STARTING
+
+from swarm_manager.core.state.objects import is_serving, names_an_address
+from swarm_manager.core.state.snapshot import View
+
+
+def lacks_engine(view: View, node_id: str) -> bool:
+    """Say whether the node is up, and its engine does not answer at the moment."""
+    node = view.nodes.get(node_id)
+    return node is not None and bool(node.description.engine_error) and node.status.state == NODE_STATE_READY
+
+
+def has_lost_engine(view: View, node_id: str) -> bool:
+    """Say whether that has lasted too long for a restart of Docker."""
+    return lacks_engine(view, node_id) and view.nodes[node_id].engine_silence.is_lasting
+
+
+def is_lost_with_engine(view: View, task: Task) -> bool:
+    """Say whether the task is to be replaced, although its engine cannot stop it."""
+    return has_lost_engine(view, task.node_id) and not _must_end_first(task)
+
+
+def serves_without_engine(view: View, task: Task) -> bool:
+    """Say whether such a task still gets traffic. It then stays wanted until its successor is proven."""
+    return is_lost_with_engine(view, task) and is_serving(task)
+
+
+def is_beyond_control(view: View, task: Task) -> bool:
+    """Say whether the task is lost with its node or its engine, so that nothing waits for its end."""
+    return view.node_is_gone(task.node_id) or is_lost_with_engine(view, task)
+
+
+def _must_end_first(task: Task) -> bool:
+    """Say whether the task has something that a successor cannot have at the same time."""
+    container = task.status.container
+    if is_standalone(task) or stops_on_disconnect(task.spec) or names_an_address(task.spec):
+        return True
+    writable = [mount for mount in task.spec.container.mounts if may_get_data(mount) and not is_of_one_task(mount)]
+    if any(map(is_local, writable)) or works_on_local_data(task, container):
+        return True
+    may_run = task.status.state >= TASK_STATE_STARTING and not container.exited
+    return may_run and (task.of_job or any(mount.source for mount in writable))  # as on a file server
