@@ -7,10 +7,12 @@ from functools import partial
 
 from swarm_api.kinds import SERVICE, TASK
 
-from swarm_manager.core.orchestrate.updates.retries import AwaitedImage, go_on_with_image, images_to_look_for
+from swarm_manager.core.orchestrate.updates.retries import AwaitedImage, changed_by_image, images_to_look_for
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.jobs import Jobs, commit
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
+from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 _INTERVAL_S = 1.0
@@ -46,8 +48,13 @@ class LateImages:
 
     async def look_for(self, awaited: AwaitedImage, term: int) -> None:
         """Ask once, and resume the update if a node or the registry has the image."""
+
+        def decide(view: View, changes: ChangeSetBuilder) -> None:
+            for changed in changed_by_image(view, awaited, changes.now):
+                changes.update(changed)
+
         if await self._has_arrived(awaited):
-            await commit(self._store, term, lambda view, changes: go_on_with_image(view, awaited, changes))
+            await commit(self._store, term, decide)
 
     async def _has_arrived(self, awaited: AwaitedImage) -> bool:
         with closing(ImageFacts(self._store, self._nodes, self._has_session)) as facts:

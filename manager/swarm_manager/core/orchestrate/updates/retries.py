@@ -21,7 +21,6 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import PAUSED, ROLLING_BACK
-from swarm_manager.store.change_sets import ChangeSetBuilder
 
 _AWAITS_IMAGE, _MAY_AWAIT_MIGRATION = "awaits an image", "may await a migration"
 _MAX_FAILED_PULLS = 4  # of a migration, whose node may be unable to pull what a manager finds
@@ -88,17 +87,17 @@ def awaits_image(view: View, service: Service) -> bool:
     return any(awaited.paused_id == service.id for awaited in images_to_look_for(view))
 
 
-def go_on_with_image(view: View, arrived: AwaitedImage, changes: ChangeSetBuilder) -> None:
-    """Resume the update, and have the tasks replaced that lacked the image, whatever their restart policy."""
+def changed_by_image(view: View, arrived: AwaitedImage, at: Timestamp) -> Iterator[Service | Task]:
+    """Yield the resumed service, and the tasks that lacked the image: they are replaced whatever their policy."""
     if arrived not in images_to_look_for(view):
         return
     service = copy_of(view.services[arrived.paused_id])
     for task in map(copy_of, _left_without_image(view, service)):
         task.desired_state = TASK_STATE_SHUTDOWN
-        changes.update(task)
+        yield task
     if service.update_status.state in PAUSED:
-        resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", changes.now)
-        changes.update(service)
+        resume(service.update_status, f"update resumed, because the image {arrived.image} has arrived", at)
+        yield service
 
 
 def lacks_image(task: Task) -> bool:
