@@ -19,8 +19,8 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.addresses import address_number, pool_range
 from swarm_manager.core.allocate.fixed_addresses import chosen_addresses
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.state.objects import claimed_address, is_assigned, is_live, published_ports
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 from swarm_manager.core.state.transaction import Transaction
 

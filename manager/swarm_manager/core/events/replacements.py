@@ -12,9 +12,9 @@ from swarm_api.types_pb2 import (
     NodeAvailability,
 )
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 

@@ -10,13 +10,13 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_ended, is_at_rest, is_failure, is_moving, is_wanted
 
 from swarm_manager.core.data.homes import homes
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.healing import eviction_blocked
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.volumes.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 _MAX_NAMED = 10

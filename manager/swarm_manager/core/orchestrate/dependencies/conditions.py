@@ -15,13 +15,13 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.workloads.jobs import job_progress
 from swarm_manager.core.releases import is_admitted
 from swarm_manager.core.state.objects import is_assigned, is_healthy, is_live
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 

@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import (
     dependencies_yet_to_listen,
     unproven_dependencies,
@@ -39,7 +40,6 @@ from swarm_manager.core.state.objects import (
 )
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.retiring import retiring_services
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
 

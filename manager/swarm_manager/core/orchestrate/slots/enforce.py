@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.data.project_folders import lacks_written_folder
+from swarm_manager.core.data.silent_engines import is_lost_with_engine
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.slots.parted_tasks import may_be_parted, networks_to_join, own_networks
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
@@ -27,7 +28,6 @@ from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_assigned
-from swarm_manager.core.state.silent_engines import is_lost_with_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import is_held
 

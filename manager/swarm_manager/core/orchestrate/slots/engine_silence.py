@@ -1,4 +1,4 @@
-"""Notes when a node's engine has been silent for so long that its tasks are replaced (`state/silent_engines.py`)."""
+"""Notes when a node's engine has been silent for so long that its tasks are replaced (`data/silent_engines.py`)."""
 
 from swarm_api.defaults import ENGINE_LOST_AFTER_S
 from swarm_api.kinds import NODE
@@ -6,9 +6,9 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
 
+from swarm_manager.core.data.silent_engines import lacks_engine
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import lacks_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 

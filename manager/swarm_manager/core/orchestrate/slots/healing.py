@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_manager.core.data.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
@@ -32,7 +33,6 @@ from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, names_an_address, was_proven
-from swarm_manager.core.state.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 

@@ -8,7 +8,7 @@ Theory of operation
     A stand-in with data or a fixed address takes those over, and so does that of a job or a standalone container.
     The plan that assigns such a one to a node also gives the old task up.
 
-    A task whose engine is lost gets a stand-in too, but keeps its traffic until then (`state/silent_engines.py`).
+    A task whose engine is lost gets a stand-in too, but keeps its traffic until then (`data/silent_engines.py`).
 
     The task of a global service has no stand-in.  The service converges and is updated without it.
 """
@@ -20,6 +20,7 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.states import has_left, is_rebooting, is_standalone, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
 
+from swarm_manager.core.data.silent_engines import is_beyond_control, serves_without_engine
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reap import orphaned_at_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, Test
@@ -28,7 +29,6 @@ from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_proven, is_serving, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import is_beyond_control, serves_without_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 

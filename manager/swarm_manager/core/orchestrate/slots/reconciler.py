@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPol
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
 from swarm_manager.core.orchestrate.slots.parted_tasks import networks_to_join, own_networks
@@ -26,7 +27,6 @@ from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 

@@ -16,8 +16,8 @@ from collections.abc import Iterable
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
+from swarm_manager.core.data.silent_engines import has_lost_engine
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import has_lost_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 

@@ -8,12 +8,12 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
 from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.state.objects import is_live
-from swarm_manager.core.state.silent_engines import is_beyond_control
 
 # Replicated services
 

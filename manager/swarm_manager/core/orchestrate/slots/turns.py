@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
+from swarm_manager.core.data.silent_engines import lacks_engine
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.schedule.pipeline import (
     fits_without,
@@ -27,7 +28,6 @@ from swarm_manager.core.schedule.pipeline import (
 )
 from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import lacks_engine
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
 

@@ -10,9 +10,9 @@ from swarm_api.spec.networks import is_network, shared_service, sharing
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 
 

@@ -20,10 +20,10 @@ from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_STARTING
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.silent_engines import is_beyond_control
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns
 
