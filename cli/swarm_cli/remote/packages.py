@@ -54,6 +54,15 @@ _FOR_BUILDS = "git xz-utils"  # the engine runs them for a context that is a URL
 _FOR_ENGINE = f"ca-certificates {_FOR_BUILDS} $(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor)"
 _DOCKER_IO = f"docker.io $(offered docker-cli {_FOR_ENGINE})"
 _DOCKER_CE = f"docker-ce $(offered {_FOR_ENGINE})"
+# The settings of docs/start/install.md. The engine would not start with one that is also among its flags, nor with
+# live-restore as a former member of a Docker Swarm.
+_CONFIGURE_ENGINE = """settings=/etc/docker/daemon.json
+if ! [ -e $settings -o -L $settings -o -e /var/lib/docker/swarm/docker-state.json ] &&
+    ! grep -ERqs 'live-restore|userland-proxy' /etc/default/docker /etc/systemd/system/docker.service*; then
+    mkdir -p /etc/docker
+    echo '{"live-restore": true, "userland-proxy": false}' >$settings.new
+    mv $settings.new $settings
+fi"""
 # What our package recommends: packaging/debian/control.
 _RECOMMENDED = f"$(offered wireguard-tools {_FOR_BUILDS})"
 # `enable` has systemd read all units three times, even if there is nothing to do.
@@ -225,6 +234,8 @@ def install(machine: Machine, package: Package | None, *, with_engine: bool = Fa
     if package:
         wanted[f"Raftswarm {package.version}"] = f"--allow-downgrades {_COPY} {_RECOMMENDED}"
     lines, title = [_PREPARE], f"install {' and '.join(wanted)}"
+    if with_engine:
+        lines.append(_CONFIGURE_ENGINE)  # first, because its package starts it
     if machine.facts.is_interrupted:
         # apt repairs nothing while a package is half installed that its sources do not have.
         lines += [f"when_unlocked dpkg --unpack {_COPY} || true", _REPAIR] if package else [_REPAIR]

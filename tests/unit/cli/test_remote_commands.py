@@ -57,7 +57,8 @@ case $script in
 *uname*) read -r node <node.json; read -r creator <creator
     echo "node=$node"; echo "creator=$creator"; exec cat facts ;;
 *) exec sh -c "$(printf %s "$script" |
-    sed "s,{RUN_DIR}/,$RAFTSWARM_RUN_DIR/,g; s,{RUN_DIR}-\\|{STATE_DIR}/node/\\|/var/cache/,./,g")" ;;
+    sed "s,{RUN_DIR}/,$RAFTSWARM_RUN_DIR/,g; s,{RUN_DIR}-\\|{STATE_DIR}/node/\\|/var/cache/,./,g" |
+    sed s,/etc/docker,./docker-settings,g)" ;;
 esac"""
 NOTE = 'echo "${0##*/} $*" >>log; [ ! -e "${0##*/}.fault" ] || . "./${0##*/}.fault"'
 SWARM_CLI = """

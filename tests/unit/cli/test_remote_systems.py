@@ -1,6 +1,7 @@
 """`cluster up` on machines as people have them: other shells, Pythons and engines, and an apt that is busy."""
 
 import fcntl
+import json
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -27,7 +28,9 @@ def machine(program: Program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     """A machine whose scripts run here, through $SHELL, with their files in the test's folder."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SHELL", "/bin/sh")
-    moved = '"$(printf %s "$last" | sed -E "s,/run/|/var/(cache|lib)/,./,g")"'
+    moved = (
+        '"$(printf %s "$last" | sed -E "s,/run/|/var/(cache|lib)/,./,g; s,/etc/(docker|default|systemd),./etc/\\1,g")"'
+    )
     program("ssh", f"[ $1 = -G ] && exit; for last; do :; done; exec $SHELL -c {moved}")
     program("sudo", 'exec "$@"')
     for name in ("apt-get", "apt-cache", "dpkg", "dpkg-query", "systemctl", "sleep"):
@@ -156,3 +159,25 @@ def test_the_engine_fits_the_packages_that_are_there_and_can_build_from_git(
 @pytest.mark.parametrize(("status", "has_engine"), [("installed", True), ("unpacked", False)])
 def test_docker_ce_is_an_engine_once_it_is_whole(status: str, has_engine: bool) -> None:
     assert Facts.parse(f"kernel=Linux\ndockerd=yes\nengine_package=\ndocker_ce={status}", "").has_engine == has_engine
+
+
+def test_a_new_engine_has_the_recommended_settings_when_apt_starts_it(machine: Machine, program: Program) -> None:
+    program("apt-get", "[ $1 = update ] || cp etc/docker/daemon.json seen")
+    install_engine(machine)
+    assert json.loads(Path("seen").read_text()) == {"live-restore": True, "userland-proxy": False}
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("etc/docker/daemon.json", "{}"),
+        ("etc/systemd/system/docker.service.d/own.conf", "ExecStart=dockerd --live-restore"),
+        ("docker/swarm/docker-state.json", "{}"),
+    ],
+)
+def test_an_existing_configuration_of_the_engine_stays(machine: Machine, path: str, text: str) -> None:
+    Path(path).parent.mkdir(parents=True)
+    Path(path).write_text(text)
+    install_engine(machine)
+    assert Path(path).read_text() == text
+    assert set(Path().glob("etc/docker/*")) <= {Path(path)}
