@@ -19,6 +19,7 @@ def test_the_package_runs_the_example_serves_its_page_and_leaves_nothing(testbed
     assert "docker.service" in machine.shell("systemctl list-dependencies --all default.target").stdout
     assert machine.shell("systemctl is-active raftswarm").stdout == "active\n"
     assert machine.shell("dpkg --verify raftswarm").stdout == ""
+    assert "/etc/needrestart/conf.d/raftswarm.conf" in machine.shell("dpkg --status raftswarm").stdout
     assert "immutables/_map.cpython-314-" in machine.shell("dpkg --listfiles raftswarm").stdout
     session = Session(Site(testbed, swarm).link(host=machine))
     swarm.wait(lambda: session.user() == "admin", "the login", 120)

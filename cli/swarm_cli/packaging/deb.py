@@ -52,6 +52,7 @@ def build(
     _add_bytecode(root)
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())
+    write(root / "etc/needrestart/conf.d/raftswarm.conf", (_FILES / "needrestart").read_text())
     say("adding the manual")
     _add_help(installation, cli, root / "usr/share")
     say("compressing")
@@ -85,6 +86,8 @@ def add_control(version: str, architecture: str, root: Path) -> None:
     files = sorted(file for file in root.rglob("*") if file.is_file() and not file.is_symlink())
     sums = (f"{_md5(file)}  {file.relative_to(root)}\n" for file in files)
     write(root / "DEBIAN/md5sums", "".join(sums))
+    if settings := [f"/{file.relative_to(root)}\n" for file in files if file.is_relative_to(root / "etc")]:
+        write(root / "DEBIAN/conffiles", "".join(settings))
     too_new = f"3.{int(PYTHONS[-1].partition('.')[2]) + 1}"
     depends = [f"python3 (>= {PYTHONS[0]})", f"python3 (<< {too_new})", f"libc6 (>= {OLDEST_LIBC})", *DEPENDS]
     fields = {
