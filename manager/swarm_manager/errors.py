@@ -84,6 +84,11 @@ class OutcomeUnknownError(UnavailableError):
 class JournalFullError(ManagerError):
     """The journal's disk refuses writes; nothing was written."""
 
+    @classmethod
+    def on_node(cls, node: str, problem: str) -> "JournalFullError":
+        """Name the node with the journal's problem: a caller cannot tell which manager has answered."""
+        return cls(sentence(f"On node {node}, {problem}"))
+
 
 class TooOldError(ManagerError):
     """The events to resume from are no longer kept; read the objects again, then watch from there."""

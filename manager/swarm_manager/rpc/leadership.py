@@ -44,7 +44,7 @@ class StoreLeadership:
         """Why no request can be served now."""
         raft = self._store.raft
         if raft.journal_error:
-            return JournalFullError(raft.journal_error)
+            return JournalFullError.on_node(self._store.snapshot.name_of_node(raft.node_id), raft.journal_error)
         if raft.superseded:
             return NotLeaderError(
                 "This manager stands down: its cluster was restored or recovered without it",

@@ -178,6 +178,8 @@ class ReplicatedStore:
     async def _outcome(self, future: "Future[T]") -> T:
         try:
             return await self.mailbox.result_of(future)
+        except raft_errors.JournalUnavailable as error:
+            raise JournalFullError.on_node(self.snapshot.name_of_node(self.raft.node_id), str(error)) from error
         except raft_errors.RaftError as error:
             raise _translated(error) from error
 
@@ -345,8 +347,6 @@ def _view_of(status: RaftStatus) -> RaftView:
 
 def _translated(error: raft_errors.RaftError) -> ManagerError:
     text = sentence(str(error))
-    if isinstance(error, raft_errors.JournalUnavailable):
-        return JournalFullError(text)
     if isinstance(error, raft_errors.ProposalTooLarge):
         return BadRequestError(text)
     if isinstance(error, raft_errors.NotLeader):

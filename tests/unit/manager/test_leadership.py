@@ -37,8 +37,9 @@ def test_without_a_leader_it_says_how_many_are_reachable() -> None:
 
 
 def test_a_full_disk_comes_first() -> None:
-    why = StoreLeadership(Seen(leads=False, journal_error="make room")).no_leader()
+    why = StoreLeadership(Seen(node_id="m7", leads=False, journal_error="make room")).no_leader()
     assert isinstance(why, JournalFullError)
+    assert str(why) == "On node m7, make room."
 
 
 def test_a_manager_of_an_earlier_epoch_says_that_the_cluster_went_on_without_it() -> None:
