@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.alerts.routes import routes_without_tasks
 from swarm_manager.core.data.shown_names import has_shown_names, spell_out
+from swarm_manager.core.orchestrate.volumes.volume_moves import awaits_move
 from swarm_manager.core.overview.channels import failing_channels
 from swarm_manager.core.overview.down_names import copy_names
 from swarm_manager.core.overview.outages import explained
@@ -122,11 +123,13 @@ def plain_line(text: str) -> str:
 
 def _missing_replicas(picture: Picture) -> Iterator[Finding]:
     """Yield the services that lack tasks for a reason that is no problem at first, such as a pull."""
+    view = picture.moment.view
     for service_id, part in picture.unquiet.items():
         if part.findings or not part.waits_at:
             continue
         (row,) = OverviewChange.FromString(part.rows[SERVICE.noun][service_id]).services
-        if not row.job and row.progress.running < row.progress.wanted:
+        moving = sum(awaits_move(view, task) for task in view.tasks_of_service(service_id).values())
+        if not row.job and row.progress.running + moving < row.progress.wanted:
             problem = Problem(
                 kind="replicas_missing",
                 severity=SEVERITY_WARNING if row.progress.running else SEVERITY_ERROR,

@@ -7,6 +7,7 @@ from swarm_api.alert_state_pb2 import RouteFault
 from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_NONE
 from swarm_api.states import is_wanted
 
+from swarm_manager.core.orchestrate.volumes.volume_moves import awaits_move
 from swarm_manager.core.overview.picture import Picture
 from swarm_manager.core.overview.problems import Finding
 from swarm_manager.core.overview.route_faults import SLOW_START_NS, UNREACHABLE
@@ -28,7 +29,7 @@ def routes_without_tasks(picture: Picture) -> Iterator[Finding]:
 
 
 def _of_each_route(picture: Picture) -> Iterator[Finding]:
-    """Yield a finding for each route without a ready task, unless its service is stopped or still starting."""
+    """Yield a finding for each route without a ready task, unless its service is stopped, moving or still starting."""
     table = route_table(picture.moment.view)
     hidden = hidden_by(table)
     for route in chain.from_iterable(map(table.of_service, picture.unquiet)):
@@ -44,7 +45,7 @@ def _lack_of_tasks(picture: Picture, route: EffectiveRoute) -> RouteFault | None
     ready = [task for task in tasks if is_serving(task) and not view.node_is_gone(task.node_id)]
     if "task_failing" in problems:
         ready = [task for task in ready if now_ns - ns(task.status.running_since) >= _RECOVERED_NS]
-    if ready:
+    if ready or any(awaits_move(view, task) for task in tasks):
         return None
     judgement, remedy = without_targets(view, route, now_ns)
     is_young = all(now_ns - ns(task.meta.created_at) < SLOW_START_NS for task in tasks)

@@ -29,6 +29,7 @@ from swarm_manager.core.orchestrate.readiness.task_notes import with_note
 from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
 from swarm_manager.core.orchestrate.slots.probation import CRASH_LOOP_NS, STABLE_AFTER_CRASH_NS, probation_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.volumes.volume_moves import awaits_move
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.releases import release_of_task
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -138,12 +139,15 @@ class TaskJudge:
             return None
         if status.waiting_for == TaskStatus.WAITING_FOR_DATA:
             return Trouble(Cause.DATA_LOST, task, sentence(status.err))
-        if status.waiting_for == TaskStatus.WAITING_FOR_NODE and self._disconnect_waits.awaited_silence(task):
-            return None  # the wait is planned, and it ends by itself
+        if status.waiting_for == TaskStatus.WAITING_FOR_NODE and self._is_planned_wait(task):
+            return None  # it ends by itself
         if status.waiting_for in _WAITS and self._has_passed(ns(task.meta.created_at) + _PATIENCE_NS):
             meanwhile = "" if outgoing_task(self._view, task) is None else " The old task runs on."
             return Trouble(_WAITS[status.waiting_for], task, sentence(status.err) + meanwhile)
         return None
+
+    def _is_planned_wait(self, task: Task) -> bool:
+        return bool(self._disconnect_waits.awaited_silence(task)) or awaits_move(self._view, task)
 
     def _failure(self, task: Task, attempts: tuple[Task, ...]) -> Trouble | None:
         if task.status.state >= TASK_STATE_FAILED and self._progress.failed:

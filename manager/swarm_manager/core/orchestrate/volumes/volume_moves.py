@@ -25,16 +25,17 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import is_moving
+from swarm_api.states import is_moving, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 
 from swarm_manager.core.data.claims import (
     claims_on,
 )
-from swarm_manager.core.data.copies import adopt
+from swarm_manager.core.data.copies import adopt, records_named
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.project_folders import inherit_folders
+from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
@@ -76,6 +77,18 @@ def writers(view: View, volumes: Sequence[Volume]) -> list[Task]:
     source, names = view.nodes[volumes[0].move.source_node_id], set(map(name_of, volumes))
     placed = (task for task in view.tasks_on_node(source.id).values() if is_live(task) and is_assigned(task))
     return [task for task in placed if names.intersection(local_volumes(task, source))]
+
+
+def awaits_move(view: View, task: Task) -> bool:
+    """Say whether the task waits for its volume to move between two nodes that are up."""
+    if is_assigned(task) or not is_wanted(task):
+        return False
+    for name, node_ids in nodes_with_data(view, task):
+        for move in (volume.move for volume in records_named(view, name) if is_moving(volume)):
+            is_stopped = move.source_node_id in node_ids and move.phase != VolumeMove.PHASE_CHECKING
+            if is_stopped and not any(map(view.node_is_gone, (move.source_node_id, move.target_node_id))):
+                return True
+    return False
 
 
 def arriving_tasks(view: View, volumes: Sequence[Volume]) -> list[Task]:
