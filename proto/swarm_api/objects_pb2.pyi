@@ -3308,6 +3308,8 @@ class Volume(_message.Message):
         HOSTNAMES_FIELD_NUMBER: _builtins.int
         HAS_RESTORED_HOSTNAMES_FIELD_NUMBER: _builtins.int
         PROVEN_IDS_FIELD_NUMBER: _builtins.int
+        IS_TEMPORARY_FIELD_NUMBER: _builtins.int
+        ORIGINAL_ID_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -3322,6 +3324,10 @@ class Volume(_message.Message):
         """of a folder: a slot has written there, and stays with it"""
         has_restored_hostnames: _builtins.bool
         """they are those of a backup, and no task has started since"""
+        is_temporary: _builtins.bool
+        """of a folder, when it was last seen; see FoundData"""
+        original_id: _builtins.str
+        """of a folder that another has replaced, until it is back or a user accepts that"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -3351,12 +3357,21 @@ class Volume(_message.Message):
             hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
             has_restored_hostnames: _builtins.bool = ...,
             proven_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+            is_temporary: _builtins.bool | None = ...,
+            original_id: _builtins.str | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "created_at", b"created_at", "is_temporary", b"is_temporary", "original_id", b"original_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_temporary", b"is_temporary", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "original_id", b"original_id", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__is_temporary: _TypeAlias = _typing.Literal["is_temporary"]  # noqa: Y015
+        _WhichOneofArgType__is_temporary: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary"]  # noqa: Y015
+        _WhichOneofReturnType__original_id: _TypeAlias = _typing.Literal["original_id"]  # noqa: Y015
+        _WhichOneofArgType__original_id: _TypeAlias = _typing.Literal["_original_id", b"_original_id"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__is_temporary) -> _WhichOneofReturnType__is_temporary | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__original_id) -> _WhichOneofReturnType__original_id | None: ...
 
     @_typing.final
     class Leftover(_message.Message):

@@ -1008,12 +1008,15 @@ class FoundData(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     IS_EMPTY_FIELD_NUMBER: _builtins.int
     PATH_KIND_FIELD_NUMBER: _builtins.int
+    IS_TEMPORARY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     id: _builtins.str
     """differs once it is deleted and made again; empty: there is nothing"""
     is_empty: _builtins.bool
     path_kind: Global___PathKind.ValueType
     """what a path is"""
+    is_temporary: _builtins.bool
+    """of a path, even a missing one: a boot may empty it; since 0.6"""
     def __init__(
         self,
         *,
@@ -1021,12 +1024,15 @@ class FoundData(_message.Message):
         id: _builtins.str = ...,
         is_empty: _builtins.bool = ...,
         path_kind: Global___PathKind.ValueType = ...,
+        is_temporary: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "is_temporary", b"is_temporary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_empty", b"is_empty", "name", b"name", "path_kind", b"path_kind"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "id", b"id", "is_empty", b"is_empty", "is_temporary", b"is_temporary", "name", b"name", "path_kind", b"path_kind"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_temporary: _TypeAlias = _typing.Literal["is_temporary"]  # noqa: Y015
+    _WhichOneofArgType__is_temporary: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_temporary) -> _WhichOneofReturnType__is_temporary | None: ...
 
 Global___FoundData: _TypeAlias = FoundData  # noqa: Y015
 

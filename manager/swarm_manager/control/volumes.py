@@ -49,6 +49,7 @@ from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import write
 from swarm_manager.core.data.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.data.inherited_mounts import is_inherited
+from swarm_manager.core.data.replaced_folders import is_replaced
 from swarm_manager.core.orchestrate.volumes.volume_moves import fail, obstacles, volumes_of_move, writers
 from swarm_manager.core.schedule.ways_out import ways_on
 from swarm_manager.core.state.objects import copy_of
@@ -157,6 +158,10 @@ def _move(
     move.ignores_budget = request.ignore_budget
     for volume in named.values():
         require(view, ["update"], VOLUME.noun, name_of(volume))
+        if (copy := copy_on(volume, target)) is not None and is_replaced(copy):
+            copy.ClearField("original_id")
+            changes.update(volume)
+            continue
         refuse_folder(volume)
         refuse_busy(view, volume)
         if has_options(volume):
@@ -191,7 +196,8 @@ def lost_volumes(view: View, request: MoveVolumesRequest, target: str) -> set[st
     names = set()
     for volume in (find(view, VOLUME, text) for text in request.volumes):
         require(view, ["update"], VOLUME.noun, name_of(volume))
-        refuse_folder(volume)
+        if is_folder(volume):
+            continue
         if copies_of(view, volume) and _copy_to_adopt(view, volume, request.source, target) is not None:
             names.add(name_of(volume))
     return names

@@ -9,6 +9,9 @@ import pytest
 from swarm_api.kinds import VOLUME
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.releases import Release
+from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, FoundData, PathKind
+from swarm_manager.core.orchestrate.volumes.data_search import answered
+from swarm_manager.core.overview.folders import folder_problems
 
 from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
 from tests.unit.cli.conftest import Run
@@ -194,3 +197,30 @@ def test_a_vanished_folder_is_given_up_as_printed_while_a_node_is_down(
     assert swarm(*shlex.split(command)).code == 0
     done = shop.up(*re.findall(r"--[a-z-]+", deploy), db=[f"{path}:/data"])
     assert (done.code, "is made on" in done.out) == (0, True), done.err
+
+
+def replace_on_its_node(cluster: ServedCluster, path: str, kind: PathKind.ValueType) -> None:
+    node_id = cluster.get(VOLUME, path).data[0].node_id
+    for identity in ("original", "other"):
+        cluster.put(*answered(cluster.core.snapshot, node_id, [FoundData(name=path, id=identity, path_kind=kind)]))
+
+
+def test_a_replaced_folder_is_accepted_as_printed(shop: ComposeFolder, cluster: ServedCluster, swarm: Run) -> None:
+    exists(cluster, "/srv/my app", "n2")
+    shop.up(db=["/srv/my app:/data"])
+    replace_on_its_node(cluster, "/srv/my app", PATH_KIND_LOCAL)
+    assert swarm("volume", "move", "/srv/my app", "n1").code == 1
+    ((problem, _),) = folder_problems(cluster.core.snapshot)
+    (command,) = re.findall(r"'swarm-cli (volume move .*)'", problem.remedy.cli)
+    assert swarm(*shlex.split(command)).code == 0
+    assert not list(folder_problems(cluster.core.snapshot))
+
+
+@pytest.mark.parametrize(("mode", "kind"), [("ro", PATH_KIND_LOCAL), ("rw", PATH_KIND_FILE)])
+def test_a_file_or_a_folder_that_is_only_read_may_be_replaced(
+    shop: ComposeFolder, cluster: ServedCluster, mode: str, kind: PathKind.ValueType
+) -> None:
+    exists(cluster, "/srv/app", "n2")
+    shop.up(db=[f"/srv/app:/data:{mode}"])
+    replace_on_its_node(cluster, "/srv/app", kind)
+    assert not list(folder_problems(cluster.core.snapshot))

@@ -21,7 +21,7 @@ from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError
 from swarm_worker.volumes.file_systems import on_shared_file_systems, read_mount_table
-from swarm_worker.volumes.identity import identify_folder, identify_volume
+from swarm_worker.volumes.identity import describe_folder, identify_folder, identify_volume
 
 
 class MountSourceRpcs(ContainerRpcs):
@@ -56,7 +56,7 @@ class MountSourceRpcs(ContainerRpcs):
 
 
 def _identify_path(path: str) -> FoundData:
-    found = identify_folder(path)
+    found = describe_folder(path)
     if found.id:
         found.path_kind = PATH_KIND_SHARED if _inspect_paths([path]).shared_paths else PATH_KIND_LOCAL
         with suppress(OSError):  # a file server may distrust root

@@ -53,7 +53,7 @@ from swarm_worker.tasks.runtime import (
     UnavailableError,
 )
 from swarm_worker.tasks.whole_folders import require_whole_folders
-from swarm_worker.volumes.identity import identify_folder, identify_volume
+from swarm_worker.volumes.identity import describe_folder, identify_volume
 
 MAX_PARALLEL_STARTS = 8
 MAX_PARALLEL_STOPS = 4
@@ -222,7 +222,7 @@ class TaskExecutor:
 
     def _identify(self, expected: ExpectedData) -> FoundData:
         if expected.name.startswith("/"):
-            return identify_folder(expected.name)
+            return describe_folder(expected.name)
         try:
             folder = self._runtime.volume_folder(expected.name)
         except NotFoundError:

@@ -1,13 +1,15 @@
-"""Which paths of this machine lie on a file system of the network."""
+"""Which paths of this machine lie on a file system of the network, and which do not outlast a boot."""
 
 import re
 from collections.abc import Iterable
 from pathlib import Path
 
 from swarm_api.files.machine_files import runs_in_image
-from swarm_api.spec.host_paths import with_parents
+from swarm_api.spec.host_paths import is_below, with_parents
 
 _SHARED_TYPES = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|gfs2|ocfs2|fuse\.(glusterfs|ceph-fuse|sshfs|juicefs|rclone)")
+#: By the Filesystem Hierarchy Standard, no program may count on the files in it.
+_TMP = "/tmp"  # noqa: S108  # nothing is written there
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
@@ -24,6 +26,17 @@ def on_shared_file_systems(paths: Iterable[str], mount_table: str) -> set[str]:
         return next(types[parent] for parent in with_parents(path) if parent in types)
 
     return {path for path in paths if _SHARED_TYPES.fullmatch(type_of(path))}
+
+
+def is_temporary(path: str, mount_table: str) -> bool:
+    """Say whether a boot may empty this path, which has no links: it is in memory, or a part of /tmp.
+
+    A disk that is mounted below /tmp is no part of it.
+    """
+    types = _types(mount_table)
+    point = next(parent for parent in with_parents(path) if parent in types)
+    is_in_memory = types[point] in ("tmpfs", "ramfs")
+    return is_in_memory or (is_below(path, _TMP) and is_below(_TMP, point))
 
 
 def shared_mount_points(mount_table: str) -> set[str]:

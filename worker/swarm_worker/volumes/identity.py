@@ -14,12 +14,13 @@ from urllib.parse import quote
 
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
-from swarm_api.files.machine_files import on_machine
+from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.ids import new_id
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.types_pb2 import FoundData
 
 from swarm_worker.libc import checked, libc
+from swarm_worker.volumes.file_systems import is_temporary, read_mount_table
 from swarm_worker.volumes.own_entries import data_entries
 
 _AT_FDCWD, _STATX_INO, _STATX_BTIME = -100, 0x100, 0x800
@@ -54,6 +55,14 @@ def identify_folder(path: str) -> FoundData:
         return FoundData(name=path, id=NO_IDENTITY)
     except OSError:
         return FoundData(name=path)
+
+
+def describe_folder(path: str) -> FoundData:
+    """Identify a folder, and say whether a boot may empty it."""
+    found = identify_folder(path)
+    with suppress(OSError):
+        found.is_temporary = is_temporary(real_path(path), read_mount_table())
+    return found
 
 
 def _of_machine(birth: str) -> str:

@@ -14,6 +14,7 @@ from swarm_manager.core.cluster.image_copies import Shortage, all_needs, needs_i
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.overview.channels import channel_problems
 from swarm_manager.core.overview.floating import floating_problems
+from swarm_manager.core.overview.folders import folder_problems
 from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.overview.managers import Managers, manager_problems
 from swarm_manager.core.overview.nodes import stuck_problems
@@ -61,6 +62,7 @@ def next_review(before: Review, view: View, managers: Managers, now_ns: int, wal
         of_cluster = [
             *manager_problems(view, managers),
             *floating_problems(view),
+            *folder_problems(view),
             *follow_problems(view),
             *channel_problems(view),
             *stuck_problems(view),

@@ -6,18 +6,21 @@ from pathlib import Path
 import pytest
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import VOLUME
-from swarm_api.objects_pb2 import Cluster, Node, Task, Volume
+from swarm_api.objects_pb2 import Cluster, Node, Task, Volume, VolumeMove
 from swarm_api.store_pb2 import Change
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, FoundData, Mount, RestartPolicy
+from swarm_api.types_pb2 import PATH_KIND_LOCAL, TASK_STATE_FAILED, TASK_STATE_REJECTED, FoundData, Mount, RestartPolicy
+from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
+from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.objects import copy_of
 from swarm_worker.core import effects, events
 from swarm_worker.core.events import Container, Phase, Step
 from swarm_worker.core.machine import Machine
+from swarm_worker.volumes.file_systems import is_temporary
 from swarm_worker.volumes.identity import identify_folder, identify_volume
 
 from tests.unit.core.simulated import FakeWorker, SimulatedCluster, service_spec
@@ -30,6 +33,7 @@ class Worker(FakeWorker):
         super().__init__(node_id)
         self.disk, self.core = disk, Machine()
         self.wipes_on_create = False
+        self.is_temporary = False
         self.core.handle(events.EngineUp(()))
         self.core.handle(events.NetworksApplied(0, frozenset()))
 
@@ -38,10 +42,12 @@ class Worker(FakeWorker):
 
     def identify(self, name: str, prefix: str = "") -> FoundData:
         if not self.files(name).exists():
-            return FoundData(name=name)
+            return FoundData(name=name, is_temporary=self.is_temporary)
         path = str(self.files(name))
         found = identify_folder(path) if name.startswith("/") else identify_volume(name, path, "cluster", prefix)
-        found.name = name
+        found.name, found.is_temporary = name, self.is_temporary
+        if name.startswith("/"):
+            found.path_kind = PATH_KIND_LOCAL
         return found
 
     def step(self) -> list[TaskReport]:
@@ -122,6 +128,16 @@ class Machines(SimulatedCluster):
     def volume(self) -> Volume:
         (volume,) = self.snapshot.volumes.values()
         return copy_of(volume)
+
+    def alerts(self) -> set[str]:
+        picture = next_picture(Picture(), Moment(self.snapshot, now_ns=self.now_ns))
+        return {alert.kind for alert in conditions(picture).values() if alert.subject == "db"}
+
+    def release(self, image: str) -> bool:
+        """Update the service, and say whether the new task runs."""
+        self.update("db", image=image)
+        self.settle()
+        return [task.spec.container.image for task in self.running("db")] == [image]
 
     def complaint(self) -> str:
         found = progress(self.snapshot, "s-db", self.now_ns)
@@ -281,3 +297,51 @@ def test_a_volume_from_before_the_upgrade_gets_an_id_without_a_task(tmp_path: Pa
     cluster.n1.files("data").mkdir(parents=True)
     cluster.up()
     assert "has vanished" in cluster.complaint()
+
+
+def test_a_replaced_folder_is_a_problem_until_the_original_is_back(tmp_path: Path) -> None:
+    cluster = Machines(tmp_path, "0.6")
+    cluster.up("/srv/db")
+    assert not cluster.alerts()
+    away = cluster.n1.disk.rename(tmp_path / "away")
+    shutil.copytree(away, cluster.n1.disk)
+    for image in ("app:2", "app:3"):
+        assert cluster.release(image)
+        assert cluster.alerts() == {"folder_replaced"}
+    shutil.rmtree(cluster.n1.disk)
+    away.rename(cluster.n1.disk)
+    assert cluster.release("app:4")
+    assert not cluster.alerts()
+
+
+@pytest.mark.parametrize("is_made_again", [False, True])
+@pytest.mark.parametrize("was_temporary", [False, True])
+def test_no_task_waits_for_an_emptied_scratch_folder(tmp_path: Path, was_temporary: bool, is_made_again: bool) -> None:
+    cluster = Machines(tmp_path, "0.6")
+    cluster.n1.is_temporary = was_temporary
+    cluster.up("/srv/db")
+    cluster.n1.disk.rename(tmp_path / "away")
+    cluster.n1.is_temporary = True
+    if is_made_again:
+        cluster.n1.files("/srv/db").mkdir(parents=True)
+    assert cluster.release("app:2") == was_temporary
+    assert bool(cluster.alerts()) != was_temporary
+
+
+def test_which_paths_a_boot_may_empty() -> None:
+    table = "/dev/a / ext4 rw 0 0\n/dev/b /tmp/disk ext4 rw 0 0\nnone /mnt/ram tmpfs rw 0 0\n"
+    paths = ["/tmp/a", "/mnt/ram/a", "/tmp/disk/a", "/var/tmp/a", "/tmpfiles", "/srv"]
+    assert [path for path in paths if is_temporary(path, table)] == ["/tmp/a", "/mnt/ram/a"]
+
+
+def test_a_move_raises_no_alert_while_its_nodes_are_up(cluster: Machines) -> None:
+    cluster.up()
+    cluster.join("n2")
+    volume = cluster.volume()
+    volume.move.CopyFrom(VolumeMove(id="m", phase=VolumeMove.PHASE_COPYING, source_node_id="n1", target_node_id="n2"))
+    cluster.put(volume)
+    cluster.run(400)
+    assert not cluster.running("db")
+    assert not cluster.alerts()
+    cluster.lose("n2")
+    assert cluster.alerts() == {"no_node"}

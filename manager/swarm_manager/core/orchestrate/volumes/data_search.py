@@ -76,5 +76,5 @@ def _is_at_rest(volume: Volume) -> bool:
 
 
 def _is_in_doubt(volume: Volume, copy: Copy) -> bool:
-    lacks_kind = is_folder(volume) and is_tied(copy) and not copy.path_kind
+    lacks_kind = is_folder(volume) and (is_tied(copy) or bool(copy.original_id)) and not copy.path_kind
     return copy.state in BLOCKED or not copy.id or lacks_kind

@@ -1,7 +1,7 @@
 """Judges what a node has found under the name of a volume or folder.
 
 Theory of operation
-    PLANNED -> PRESENT <-> MISSING, or PLANNED <-> OCCUPIED.
+    PLANNED -> PRESENT <-> MISSING, or PLANNED <-> OCCUPIED.  A scratch folder that is gone is PLANNED again.
 
     A node starts no task before `Task.data` has the ids of what it found (the worker's `core/expected_data.py`).  They
     get there only from a copy that is PRESENT.  Any other task is replaced without having failed, and its replacement
@@ -13,8 +13,9 @@ Theory of operation
 
 from collections.abc import Iterator
 
-from swarm_api.kinds import VOLUME, is_removed
+from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, OBJECT_KIND_VOLUME, Node, Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.states import is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_COMPLETE, TASK_STATE_STARTING, FoundData
@@ -27,6 +28,8 @@ from swarm_manager.core.data.claims import (
     set_claims,
 )
 from swarm_manager.core.data.copies import Copy, copy_on, expectation, forget_given_up, holds_data
+from swarm_manager.core.data.replaced_folders import may_begin_again, note_successor
+from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -85,6 +88,8 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
     if len(found.id) > _MAX_ID_LENGTH:
         found = FoundData()
     copy = copy_on(volume, node_id)
+    if copy is not None and is_folder(volume) and cluster_version(view.cluster) >= Release(0, 6):
+        _note_folder(view, volume, copy, found)
     if copy is not None and holds_data(copy):
         if _is_same(volume, copy, found):
             _set_present(view, copy, found.id)
@@ -106,6 +111,19 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
     if copy is not None and copy.state == Copy.STATE_PRESENT:
         copy.path_kind = found.path_kind or copy.path_kind
         forget_given_up(volume, node_id)
+
+
+def _note_folder(view: View, folder: Volume, copy: Copy, found: FoundData) -> None:
+    if may_begin_again(view, folder, copy, found) and not _has_irreplaceable_user(view, folder, copy):
+        copy.state, copy.id = Copy.STATE_PLANNED, ""
+    if _is_same(folder, copy, found):
+        note_successor(copy, found)
+
+
+def _has_irreplaceable_user(view: View, folder: Volume, copy: Copy) -> bool:
+    """Say whether a container needs the copy that cannot be replaced. Only a new one makes its folder."""
+    tasks = filter(is_live, view.tasks_on_node(copy.node_id).values())
+    return any(is_irreplaceable(view, task) for task in tasks for data in task.data if data.name == name_of(folder))
 
 
 def _set_present(view: View, copy: Copy, identity: str) -> None:

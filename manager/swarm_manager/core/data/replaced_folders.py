@@ -1,0 +1,65 @@
+"""What it means that a node has another folder at a path than it had, or none.
+
+Users restore a folder by making another one, so tasks start on any folder with files. But these may also be old files
+below a disk that is not mounted. So the original's id is kept until that is back, or a user accepts the other.
+
+A scratch folder is expected to vanish. It holds its slots like any other, but no task waits for its files to return.
+"""
+
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec.templates import as_pattern
+from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, FoundData, Mount
+
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.copies import Copy, holds_data
+from swarm_manager.core.data.mounts import kept_folder, makes_folder, writes_folder
+from swarm_manager.core.state.snapshot import View
+
+
+def writable_mounts(view: View, folder: Volume, copy: Copy) -> Iterator[tuple[Service, Mount]]:
+    """Yield the mounts through which the services that claim this copy may write it."""
+    path = name_of(folder)
+    services = (view.named(SERVICE, name) for name in sorted(services_of(copy)))
+    for service in filter(None, services):
+        for mount in filter(writes_folder, service.spec.task.container.mounts):
+            source = kept_folder(mount)
+            if path == source or fnmatchcase(path, as_pattern(source)):
+                yield service, mount
+
+
+def may_begin_again(view: View, folder: Volume, copy: Copy, found: FoundData) -> bool:
+    """Say whether the copy is scratch, so that its tasks can do with whatever their node has found."""
+    # The path of a disk that is not mounted may look temporary.
+    was_lasting = copy.HasField("is_temporary") and not copy.is_temporary
+    if not found.is_temporary or was_lasting or copy.path_kind == PATH_KIND_FILE:
+        return False
+    mounts = list(writable_mounts(view, folder, copy))
+    if any(_is_declared_as_data(service, mount) for service, mount in mounts):
+        return False
+    return any(found.id or makes_folder(mount) for _, mount in mounts)
+
+
+def _is_declared_as_data(service: Service, mount: Mount) -> bool:
+    has_backups = any(backup.path == mount.target and not backup.policy.disabled for backup in service.spec.backups)
+    return has_backups or (mount.HasField("bind_any_node") and not mount.bind_any_node)
+
+
+def note_successor(copy: Copy, found: FoundData) -> None:
+    """Keep or forget the original's id, before the copy takes that of the folder which was found."""
+    original_id = copy.original_id or copy.id
+    if holds_data(copy) and original_id not in ("", NO_IDENTITY, found.id):
+        copy.original_id = original_id
+        return
+    copy.ClearField("original_id")
+    if found.HasField("is_temporary"):
+        copy.is_temporary = found.is_temporary
+
+
+def is_replaced(copy: Copy) -> bool:
+    """Say whether tasks get another folder than the original. A single file does not count: editors replace it."""
+    return bool(copy.original_id) and copy.state == Copy.STATE_PRESENT and copy.path_kind == PATH_KIND_LOCAL
