@@ -184,6 +184,36 @@ def test_the_history_of_versioned_tables_comes_back_or_the_dump_warns(shop):
     shop.load(shop.backup)
 
 
+REFUSED_OBJECTS = """
+USE shop;
+CREATE TABLE carts (id int, gone int);
+CREATE TRIGGER stale BEFORE INSERT ON carts FOR EACH ROW SET NEW.gone = 1;
+ALTER TABLE carts DROP COLUMN gone;
+CREATE VIEW answer AS SELECT abs(42) AS n;
+CREATE EVENT sweep ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM carts;
+"""
+
+
+def test_the_rows_come_back_without_the_objects_that_the_server_refuses(shop):
+    content = "USE shop; SELECT id, hex(note) FROM orders; SELECT * FROM numbers; CALL total(); SHOW EVENTS"
+    shop.sql(REFUSED_OBJECTS)
+    before = shop.sql(content)
+    dump = shop.dump().replace(b"abs(42)", b"abs()").replace(b"NEW.gone = 1", b"NEW.gone = 1 -- why")
+    shop.load(dump)
+    assert shop.sql(content) == before
+    assert "raftswarm-warning: The database lacks TRIGGER stale, VIEW answer.\n" in shop.said
+    assert "Column count" in shop.failure("load", dump.replace(b"(2,'", b"(2,3,'"))
+    assert shop.failure("load", dump.replace(b"NEW.gone = 1", b"NEW.gone = '"))
+    shop.load(shop.backup)
+
+
+def test_a_dump_warns_of_the_columns_that_it_rounds(shop):
+    shop.sql("CREATE TABLE shop.places (east double, height float(9, 2), north float)")
+    shop.dump()
+    assert "raftswarm-warning: The dump rounds FLOAT columns such as shop.places.north " in shop.said
+    shop.sql("DROP TABLE shop.places")
+
+
 def test_data_outside_the_volumes_are_dumped_with_a_warning_and_not_loaded(shop, monkeypatch):
     shop.assert_needs_its_data_on_a_mount(monkeypatch)
 

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from swarm_api.specs_pb2 import BackupPolicy
+from swarm_manager.core.backups.recipes import PARTIAL_LOAD
 
 from tests.integration.databases.programs import from_debian, libraries
 from tests.integration.databases.server import PASSWORD, Server
@@ -169,6 +170,34 @@ def test_functions_that_need_the_search_path_load_with_the_same_results(shop, co
     shop.sql("DROP DATABASE places")
 
 
+REFUSED_OBJECTS = """
+CREATE TABLE parts AS SELECT 0 AS size;
+CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
+CREATE INDEX "by `share'" ON parts (share(size));
+CREATE INDEX by_size ON parts (size);
+CREATE MATERIALIZED VIEW shares AS SELECT share(size) FROM parts;
+CREATE OR REPLACE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE sql AS '
+-- Name: pasted; Type: INDEX; Schema: public; Owner: -
+SELECT 1 / $1';
+"""
+
+
+def test_the_rows_come_back_without_the_objects_that_the_server_refuses(shop, monkeypatch):
+    content = "TABLE parts; SELECT 'by_size'::regclass, prosrc FROM pg_proc WHERE proname = 'share';"
+    content += "\n\\c shop\nTABLE orders"
+    shop.sql(REFUSED_OBJECTS)
+    before = shop.sql(content)
+    dump = shop.dump()
+    shop.load(dump)
+    assert shop.sql(content) == before
+    assert "raftswarm-warning: The database lacks INDEX by ?share?, MATERIALIZED VIEW DATA shares.\n" in shop.said
+    assert f"raftswarm-warning: {PARTIAL_LOAD} ERROR:  division by zero" in shop.said
+
+    monkeypatch.setitem(shop.env, "SWARM_TEST_RESTORE", "1")
+    assert "a restore would lack INDEX" in shop.failure("load", dump)
+    shop.load(shop.backup)
+
+
 def test_a_dump_warns_of_the_settings_that_it_lacks(shop):
     shop.sql("ALTER SYSTEM SET max_connections = 77")
     shop.dump()
@@ -193,7 +222,7 @@ def test_a_bad_dump_fails(shop):
     assert "set PGDATABASE" in shop.failure("load", shop.output("pg_dump shop"))
     assert "end of file" in shop.failure("load", archive[:-500])
     assert "cut short" in shop.failure("load", shop.backup[: shop.backup.index(b"\n500\n")])
-    assert "unique index" in shop.failure("load", shop.backup.replace(b"\n500\n", b"\n501\n"))
+    assert "extra data" in shop.failure("load", shop.backup.replace(b"\n500\n", b"\n500\t1\n"))
     assert "cut short" not in shop.said
     assert "gzip" in shop.failure("load", gzip.compress(shop.backup)[:-8] + bytes(8))
     shop.load(shop.backup)

@@ -17,6 +17,7 @@ from swarm_worker.rpc.commands import MAY_BE_CUT, CommandRpcs
 from swarm_worker.tasks.runtime import RefusedError
 
 _LAST_WORDS_BYTES = 300
+_WARNINGS_BYTES = 2000
 _NOT_STARTED = (126, 127)  # exit codes
 _BROKEN_PIPE = 141
 _PIPE_RULE = "A pipe fails if any of its commands does"
@@ -110,13 +111,13 @@ class TaskCommands(CommandRpcs):
         last_words = b""
         async with aclosing(self.Exec(_requests(command, inputs))) as outputs:
             async for output in outputs:
-                last_words = (last_words + output.stderr)[-_LAST_WORDS_BYTES:]
+                last_words = (last_words + output.stderr)[-_WARNINGS_BYTES:]
                 if data := output.stdout:
                     yield data
                 if may_be_cut and output.end == MAY_BE_CUT:
                     continue
                 if output.end.exit_code or output.end.error:
-                    raise _failure(what, command, output.end, last_words)
+                    raise _failure(what, command, output.end, last_words[-_LAST_WORDS_BYTES:])
         if warnings is not None:
             warnings.extend(_WARNING.findall(last_words.decode(errors="replace")))
 

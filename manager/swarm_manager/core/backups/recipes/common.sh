@@ -5,6 +5,10 @@
 export LC_ALL=C
 REFUSED=2
 END_MARK=end-of-the-dump
+# A load selects these before and after an object that holds no rows. The first is followed by the object's name.
+OPTIONAL_MARK=optional-object:
+REQUIRED_MARK=required-objects
+FAILED_MARK=the-client-failed
 
 fail() {
     printf '%s\n' "$*" >&2
@@ -111,9 +115,52 @@ refuse_format() {
 
 # Send the SQL that $1 prints to the client $2. Clients take a cut script for a whole one, so it must select END_MARK.
 run_to_the_end() {
-    selected=$(set -e; pipe "$1" "$2") # BusyBox does not pass -e on, and the client's error would pass for a cut
-    case $selected in
-    *$END_MARK*) ;;
-    *) fail "The dump is cut short; restore another backup" ;;
-    esac
+    set +e # a `||` would turn -e off inside the pipe, too
+    answers=$(set -e; pipe "$1" "$2 2>&1 || echo $FAILED_MARK")
+    send_status=$?
+    set -e
+    printf '%s\n' "$answers" | judge_answers $send_status
+}
+
+# Read what the client printed, and fail unless all rows are loaded. $1 is the exit status of what sent the SQL.
+judge_answers() {
+    object='' missing='' first_error='' previous='' has_ended=''
+    while IFS= read -r line; do
+        case $line in
+        "$OPTIONAL_MARK"*)
+            [ -z "$object" ] || fail "The client did not find the end of $object, so rows may be missing"
+            object=${line#"$OPTIONAL_MARK"}
+            ;;
+        "$REQUIRED_MARK") object= ;;
+        "$END_MARK") has_ended=yes ;;
+        "$FAILED_MARK") fail "$previous" ;;
+        ERROR* | psql:*ERROR:*)
+            [ -n "$object" ] || fail "$line"
+            missing="${missing%", $object"}, $object"
+            first_error=${first_error:-$line}
+            ;;
+        esac
+        previous=$line
+    done
+    [ "$1" = 0 ] || exit "$1"
+    [ -n "$has_ended" ] || fail "The dump is cut short; restore another backup"
+    [ -z "$missing" ] || report_missing "${missing#, }" "$first_error"
+}
+
+# Name the objects $1 and the error $2. A test fails, so that the cause is removed before a restore is needed.
+report_missing() {
+    if [ -n "${SWARM_TEST_RESTORE:-}" ]; then
+        fail "All rows load, but a restore would lack $(shortened 110 "$1"). $(shortened 130 "$2")"
+    fi
+    warn "The database lacks $(shortened 450 "$1")."
+    warn "$PARTIAL_LOAD $(shortened 120 "$2")"
+}
+
+# Print at most $1 characters of $2, in the ASCII that a warning may have.
+shortened() {
+    printf '%s\n' "$2" | sed -E "s/[^ -~]/?/g" | {
+        IFS= read -r text
+        printf "%.$1s" "$text"
+        [ ${#text} -le "$1" ] || printf ...
+    }
 }

@@ -78,6 +78,18 @@ history_option() {
     fi
 }
 
+# The server prints six digits of a FLOAT without a scale, although it stores more.
+warn_of_rounding() {
+    rounded=$(sql -e "SELECT CONCAT_WS('.', table_schema, table_name, column_name) FROM information_schema.columns
+        WHERE data_type = 'float' AND numeric_scale IS NULL
+        AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+        AND (table_schema, table_name) NOT IN (SELECT table_schema, table_name FROM information_schema.views)
+        ORDER BY 1 LIMIT 1")
+    [ -n "$rounded" ] || return 0
+    warn "The dump rounds FLOAT columns such as $(shortened 80 "$rounded") to six digits;" \
+        "make them DOUBLE, or back up with 'consistency: pause'."
+}
+
 dump() {
     dumper=$(program mariadb-dump mysqldump)
     options="--single-transaction --hex-blob --no-tablespaces $(if_known "$dumper" --set-gtid-purged=OFF)"
@@ -93,6 +105,7 @@ dump() {
     if [ -z "$databases" ]; then
         echo '-- Dump completed'
     else
+        warn_of_rounding
         options="$options $(history_option)"
         set -f
         IFS=$NEWLINE
@@ -114,7 +127,7 @@ load() {
         sql -e 'SET GLOBAL max_allowed_packet = 1073741824, GLOBAL log_bin_trust_function_creators = 1'
     fi
     # A quoted statement may hold the hashes of passwords.
-    run_to_the_end load_script "sql $(if_known "$client" --print-query-on-error=0)"
+    run_to_the_end load_script "sql --force --unbuffered $(if_known "$client" --print-query-on-error=0)"
     case $start in
     "$ALL_DATABASES"*) ;;
     *) warn_of_other_command ;;
@@ -133,8 +146,11 @@ load_script() {
         echo "CREATE TEMPORARY TABLE mysql.kept_logins AS SELECT * FROM mysql.$1 WHERE $kept;"
     fi
     echo 'SET autocommit = 1, foreign_key_checks = 0;'
+    # MySQL 8.4 keeps the foreign keys of earlier releases, but would not create all of them again.
+    restriction=$(sql -e "SHOW VARIABLES LIKE 'restrict_fk_on_non_standard_key'" </dev/null)
+    [ -z "$restriction" ] || echo 'SET restrict_fk_on_non_standard_key = OFF;'
     $prepare
-    pipe whole_dump adapt_dump
+    pipe whole_dump "pipe mark_optional_objects adapt_dump"
     case $start in
     "$ALL_DATABASES"* | *'-- Host: '*) ;;
     *) echo "SELECT '$END_MARK';" ;; # a dump without comments has no last line to look for
@@ -164,6 +180,39 @@ replace_one_database() {
     [ -n "$database" ] || database=$(setting MARIADB_DATABASE MYSQL_DATABASE)
     [ -n "$database" ] || fail "The dump names no database; set MYSQL_DATABASE"
     printf 'DROP DATABASE IF EXISTS `%s`;\nCREATE DATABASE `%s`;\nUSE `%s`;\n' "$database" "$database" "$database"
+}
+
+# Select marks around each view, trigger, routine and event. All but views stand between two DELIMITER lines.
+# The end of a trigger gets a line of its own, where no comment in the trigger's last line can hide it.
+mark_optional_objects() {
+    required="SELECT '$REQUIRED_MARK';"
+    select_name='s/`//g; s/[^A-Za-z0-9_ .-]/?/g; '"s/.*/SELECT '$OPTIONAL_MARK&';/"
+    sed -E '/^INSERT INTO `.*\);$/b
+        /^\/\*!50001 CREATE ALGORITHM/ {
+            :view
+            N
+            /\*\/;$/!b view
+            h
+            s/.*!50001 (VIEW `[^`]*`).*/\1/
+            '"$select_name"'
+            G
+            s/$/ '"$required"'/
+            b
+        }
+        /^DELIMITER ;;$/,/^DELIMITER ;$/ {
+            /^DELIMITER ;;?$/i\
+DELIMITER ;\
+'"$required"'
+            /^(\/\*!50(003|106) CREATE\*\/|CREATE DEFINER=[^ ]* (PROCEDURE|FUNCTION) )/ {
+                h
+                s/^(.*!50003|.*!50106|CREATE [^ ]*) +([A-Za-z]+ +(`[^`]*`|[^ ]*)).*/\2/
+                '"$select_name"'
+                s/$/;/
+                G
+            }
+            s/ \*\/;;$/\
+&/
+        }'
 }
 
 # Only root may create views, triggers and routines in another's name. A used server refuses GTID_PURGED.

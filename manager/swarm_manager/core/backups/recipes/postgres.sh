@@ -50,14 +50,17 @@ dump() {
 load() {
     # No standby can reach this container to confirm a commit.
     PGOPTIONS="$PGOPTIONS -c synchronous_commit=local -c default_transaction_read_only=off"
+    # A parallel build of an index needs more shared memory than a container has. Errors are recognized in English.
+    parallel=$(sql -c "SELECT name FROM pg_settings WHERE name = 'max_parallel_maintenance_workers'" </dev/null)
+    PGOPTIONS="$PGOPTIONS -c lc_messages=C${parallel:+ -c $parallel=0}"
     case ${start%%; Schema: *} in
     PGDMP* | toc.dat*) pipe whole_dump "pipe archive_as_sql read_dump" ;;
     *'-- PostgreSQL database cluster dump'*)
         drop_everything
-        run_to_the_end "pipe whole_dump adapt_cluster_dump" "sql -d postgres"
+        run_to_the_end "pipe marked_dump adapt_cluster_dump" "sql -d postgres"
         ;;
     *'-- PostgreSQL database dump'*'; Type: DATABASE')
-        run_to_the_end "pipe whole_dump adapt_database_dump" sql
+        run_to_the_end "pipe marked_dump adapt_database_dump" sql
         warn_of_other_command
         ;;
     *'-- PostgreSQL database dump'*) load_into_default_database ;;
@@ -122,7 +125,7 @@ load_into_default_database() {
 DROP DATABASE IF EXISTS :"name";
 CREATE DATABASE :"name" TEMPLATE template0;
 SQL
-    run_to_the_end "pipe whole_dump adapt_database_dump" 'sql -d "$database"'
+    run_to_the_end "pipe marked_dump adapt_database_dump" 'sql -d "$database"'
     warn_of_other_command
 }
 
@@ -149,6 +152,42 @@ END_DATABASE="DO \$do\$DECLARE home name; BEGIN \
                  WHERE extname = 'timescaledb' AND current_setting('timescaledb.restoring', true) = 'on' \
     LOOP EXECUTE format('SELECT %I.timescaledb_post_restore()', home); END LOOP; \
 END\$do\$;"
+
+# The objects that a load can do without. Comments and grants fail with the view that they are for.
+OPTIONAL_TYPES='INDEX|INDEX ATTACH|STATISTICS|CONSTRAINT|FK CONSTRAINT|CHECK CONSTRAINT|TRIGGER|EVENT TRIGGER|RULE'
+OPTIONAL_TYPES="$OPTIONAL_TYPES|VIEW|MATERIALIZED VIEW|MATERIALIZED VIEW DATA|COMMENT|ACL"
+
+marked_dump() {
+    pipe whole_dump mark_optional_objects
+}
+
+# After each heading, select a mark, and tell psql whether to stop at an error: after a failed COPY it would run rows.
+# Newer dumps forbid commands of psql by \restrict. The hold space has that line, whose key lifts the ban.
+mark_optional_objects() {
+    sed -E "$SKIP_ROWS
+        $(skip_function_bodies)"'
+        /^\\restrict /h
+        /^-- ((Data for )?Name: .*; Type: .*; Schema: |PostgreSQL database dump complete$)/!b
+        /^-- PostgreSQL/a\
+-- PostgreSQL database dump complete
+        /^-- PostgreSQL/!p
+        /^-- (Data for )?Name: [^;]*; Type: ('"$OPTIONAL_TYPES"'); Schema: /!s/.*/\\set ON_ERROR_STOP on/
+        /^-- / {
+            s/^[^:]*: ([^;]*); Type: ([^;]*);.*/\2 \1/
+            s/[^A-Za-z0-9_ .-]/?/g
+            s/.*/select $$'$OPTIONAL_MARK'&$$; \\set ON_ERROR_STOP off/
+        }
+        s/^/select $$'$REQUIRED_MARK'$$; /
+        G
+        s/(.*)(\n)\\(restrict .*)/\\un\3\2\1\2\\\3/'
+}
+
+# Print a sed script that passes over the text of functions, into which someone may have pasted the headings of a dump.
+skip_function_bodies() {
+    for tag in '' _ _X _XX; do
+        printf '%s\n' "/^    AS [\$]${tag}[\$]/ {" ":body$tag" "/[\$]${tag}[\$];\$/b" n "b body$tag" '}'
+    done
+}
 
 # Passwords are held back until the end, because psql logs in again for each database.
 # A background worker such as pg_cron's is back in the database postgres by the time that the dump drops it.
