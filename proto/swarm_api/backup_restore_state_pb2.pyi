@@ -36,7 +36,7 @@ class BackupRestore(_message.Message):
         """the tasks that have the data"""
         PHASE_COPYING: BackupRestore._Phase.ValueType  # 2
         PHASE_LOADING: BackupRestore._Phase.ValueType  # 3
-        """a dump, into the running task"""
+        """a dump, into the running task; else the data are in place, and their tasks start"""
         PHASE_DONE: BackupRestore._Phase.ValueType  # 4
         PHASE_FAILED: BackupRestore._Phase.ValueType  # 5
 
@@ -48,7 +48,7 @@ class BackupRestore(_message.Message):
     """the tasks that have the data"""
     PHASE_COPYING: BackupRestore.Phase.ValueType  # 2
     PHASE_LOADING: BackupRestore.Phase.ValueType  # 3
-    """a dump, into the running task"""
+    """a dump, into the running task; else the data are in place, and their tasks start"""
     PHASE_DONE: BackupRestore.Phase.ValueType  # 4
     PHASE_FAILED: BackupRestore.Phase.ValueType  # 5
 
@@ -78,6 +78,7 @@ class BackupRestore(_message.Message):
     PLAN_ID_FIELD_NUMBER: _builtins.int
     LOADED_VOLUMES_FIELD_NUMBER: _builtins.int
     WAS_CANCELLED_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
@@ -124,6 +125,8 @@ class BackupRestore(_message.Message):
     """that was confirmed; a client that missed the answer finds its restores by it"""
     was_cancelled: _builtins.bool
     """FAILED at a user's wish; not set by managers of 0.4"""
+    is_partial: _builtins.bool
+    """all rows have loaded, but not the indexes, triggers or views that `warnings` name"""
     @_builtins.property
     def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """other volumes and folders that the load may write; they are replaced with it"""
@@ -165,13 +168,19 @@ class BackupRestore(_message.Message):
         plan_id: _builtins.str = ...,
         loaded_volumes: _abc.Iterable[Global___LoadedVolume] | None = ...,
         was_cancelled: _builtins.bool | None = ...,
+        is_partial: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled", "was_cancelled", b"was_cancelled"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "is_partial", b"is_partial", "was_cancelled", b"was_cancelled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled", "companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_cancelled", b"was_cancelled", "was_lost", b"was_lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_partial", b"is_partial", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_cancelled", b"was_cancelled", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
+    _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
     _WhichOneofReturnType__was_cancelled: _TypeAlias = _typing.Literal["was_cancelled"]  # noqa: Y015
     _WhichOneofArgType__was_cancelled: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__was_cancelled) -> _WhichOneofReturnType__was_cancelled | None: ...
 
 Global___BackupRestore: _TypeAlias = BackupRestore  # noqa: Y015

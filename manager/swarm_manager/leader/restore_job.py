@@ -22,13 +22,14 @@ from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress,
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
 from swarm_api.spec._disconnect import MAX_TIMEOUT_S
-from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
 from swarm_manager.core.backups.default_tests import RETRY_S, put_off
 from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
 from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
+from swarm_manager.core.backups.recipes import PARTIAL_LOAD
+from swarm_manager.core.backups.restarts import starting_service, waits_after_files
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
@@ -154,8 +155,9 @@ class RestoreJobs:
 
     async def _step(self, group: list[BackupSeries]) -> None:
         phase = group[0].restore.phase
-        if phase == BackupRestore.PHASE_LOADING and group[0].restore.is_isolated:
-            await self._await_start(group[0])
+        live = [series for series in group if loads_live(series.restore)]
+        if phase == BackupRestore.PHASE_LOADING and not live:
+            await self._await_start(group)
             return
         self._check(group)
         if phase == BackupRestore.PHASE_STOPPING:
@@ -166,13 +168,12 @@ class RestoreJobs:
                 await self._until(group, partial(_awaited_disconnect, series.restore), _DISCONNECT_TIMEOUT_S)
             await self._change(group, _note_copying)
         elif phase == BackupRestore.PHASE_COPYING:
-            for series in group:
-                if loads_live(series.restore):
-                    await self._prove_dump(series)
+            for series in live:
+                await self._prove_dump(series)
             await self._copy([series for series in group if not loads_live(series.restore)])
             await commit(self.store, self.term, partial(self._place, group[0].restore.id))
         else:
-            await self._load(group[0])
+            await self._load(live[0])
 
     def _check(self, group: list[BackupSeries]) -> None:
         for series in group:
@@ -233,6 +234,8 @@ class RestoreJobs:
     def _place(self, restore_id: str, view: View, changes: ChangeSetBuilder) -> None:
         group = self._group(restore_id)
         self._check(group)
+        # A live load waits for its task anyway, and its failure is not one of the files.
+        files_wait = waits_after_files(view) and not any(loads_live(series.restore) for series in group)
         for companion in placed_companions(view, group, changes.now):
             changes.update(companion)
         for series in map(copy_of, group):
@@ -246,23 +249,23 @@ class RestoreJobs:
                         changes.follow(task)
             if restore.volume == name_of(series):
                 series.spec.node_id, series.spec.node_name = restore.node_id, view.name_of_node(restore.node_id)
-            if restore.loads:
+            if restore.loads or (files_wait and restore.volume == name_of(series)):
                 restore.phase, restore.is_written = BackupRestore.PHASE_LOADING, True
             else:
                 end(restore, int(self.wall_s()))
             changes.update(series)
 
-    async def _await_start(self, series: BackupSeries) -> None:
+    async def _await_start(self, group: list[BackupSeries]) -> None:
         """End when the service runs again, as scripts use it next. The data are restored whatever happens now."""
         with suppress(RestoreError):
-            await self._until([series], partial(_awaited_start, series), _RESTART_TIMEOUT_S)
+            await self._until(group, partial(_awaited_start, group), _RESTART_TIMEOUT_S)
 
         def conclude(current: BackupSeries) -> None:
-            if _awaited_start(series, self.store.snapshot):
-                current.restore.warnings.append(f"The service of {name_of(series)} does not run yet; check its tasks.")
+            if _awaited_start([current], self.store.snapshot):
+                current.restore.warnings.append(f"The service of {name_of(current)} does not run yet; check its tasks.")
             end(current.restore, int(self.wall_s()))
 
-        await self._change([series], conclude)
+        await self._change(group, conclude)
 
     async def _load(self, series: BackupSeries) -> None:
         why = f"Waiting for a healthy task to load the dump of {name_of(series)}."
@@ -368,6 +371,8 @@ def _note_progress(progress: RestoreProgress, series: BackupSeries) -> None:
     series.restore.is_swapping |= progress.is_staged  # a former leader may have ordered the swap
     series.restore.warnings[:] = [warning[:MAX_PROBLEM_LENGTH] for warning in progress.warnings[:MAX_PROBLEMS]]
     if progress.is_staged:
+        if series.restore.loads and any(warning.startswith(PARTIAL_LOAD) for warning in progress.warnings):
+            series.restore.is_partial = True
         loaded = [volume for volume in progress.loaded_volumes if volume.dump_of == series.restore.volume]
         del series.restore.loaded_volumes[:]
         series.restore.loaded_volumes.extend(loaded[:MAX_VOLUMES])
@@ -395,14 +400,11 @@ def _awaited_disconnect(restore: BackupRestore, view: View) -> str:
     return ""
 
 
-def _awaited_start(series: BackupSeries, view: View) -> str:
-    loader = loader_of(view, series, series.restore.node_id)
-    if loader is None or _load_command(series, view):
-        return ""
-    service = view.services[loader.task.service_id]
-    if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
-        return ""
-    return f"Waiting for {name_of(service)} to start on the restored data."
+def _awaited_start(group: list[BackupSeries], view: View) -> str:
+    for series in group:
+        if service := starting_service(view, series.restore):
+            return f"Waiting for {name_of(service)} to start on the restored data."
+    return ""
 
 
 def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:

@@ -37,6 +37,7 @@ class Shop:
         self.writes, self.running, self.hangs = [], [], False
         self.fails = lambda request: False
         self.staged = []
+        self.warnings = []
         self.swaps = 0
         self.swaps_slowly = False
         self.lead()
@@ -104,7 +105,7 @@ class Shop:
             return
         swaps = self.swaps
         while not is_test and (self.swaps == swaps or self.swaps_slowly):
-            yield RestoreProgress(is_staged=True).SerializeToString()
+            yield RestoreProgress(is_staged=True, warnings=self.warnings).SerializeToString()
             await asyncio.sleep(0.01)
         yield RestoreProgress(is_complete=True).SerializeToString()
 

@@ -71,7 +71,13 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
         echo("Started; 'swarm-cli backups ls' shows how it goes.")
     else:
         for planned, ended in restores.wait(started.restores, lambda step: echo(step, err=True)):
-            if ended.phase == ended.PHASE_DONE:
+            if ended.phase == ended.PHASE_DONE and ended.is_partial:
+                errors.append(
+                    f"The restore of {_volume(planned)} on {planned.node_name} is incomplete: all rows are back and "
+                    "in use, but other objects did not load; create those that the warnings name."
+                )
+                remarks.extend(ended.warnings)
+            elif ended.phase == ended.PHASE_DONE:
                 echo(f"Restored {_volume(planned)} on {planned.node_name}.")
                 remarks.extend(ended.warnings)
             else:

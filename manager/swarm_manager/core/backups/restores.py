@@ -8,8 +8,8 @@ Theory of operation
     are newer than any backup. From then on these are given up, and stay on their disk.
 
     The node loads a dump while COPYING, in a container that no client reaches (`loaders.py`), so its result is files
-    like any other, and LOADING only waits for the service to start. A load that needs the running task, or is for
-    nodes of an earlier release, happens in LOADING instead: its copy begins empty or stays as it is.
+    like any other. After files, LOADING only waits for the service to start (`restarts.py`). A load that needs the
+    running task, or is for nodes of an earlier release, happens in LOADING: its copy begins empty or stays as it is.
 """
 
 import enum

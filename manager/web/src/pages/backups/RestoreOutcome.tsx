@@ -15,6 +15,7 @@ const ENDS: Partial<Record<Phase, [Tone, string]>> = {
   [Phase.DONE]: ["ok", "Restored"],
   [Phase.FAILED]: ["error", "Failed to restore"],
 };
+const PARTIAL: [Tone, string] = ["warning", "Partly restored"];
 
 /** The restores of one plan and, once they have ended, what is still wrong. */
 export function RestoreOutcome({ restored, onRetry }: { restored: BackupSeries[]; onRetry: () => void }) {
@@ -50,7 +51,8 @@ export function RestoreOutcome({ restored, onRetry }: { restored: BackupSeries[]
 export function RestoreNotice({ series, children }: { series: BackupSeries; children?: ComponentChildren }) {
   const { restore, spec } = series;
   if (!restore) return null;
-  const [tone, verb] = ENDS[restore.phase] ?? ["busy", "Restoring"];
+  const end = restore.phase === Phase.DONE && restore.isPartial ? PARTIAL : ENDS[restore.phase];
+  const [tone, verb] = end ?? ["busy", "Restoring"];
   const node = nodes.value.get(restore.nodeId);
   const volume = restore.volume === nameOf(series) ? shownNameOf(series) : restore.volume;
   const title = (

@@ -1,0 +1,44 @@
+"""Which tasks a restore waits for once its data are in place, so that a script can use the service next."""
+
+from collections.abc import Iterator
+
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
+
+from swarm_manager.core.data.claims import services_of, slots_of
+from swarm_manager.core.data.copies import Copy, copy_on
+from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.state.snapshot import View
+
+
+def waits_after_files(view: View) -> bool:
+    """Say whether a restore of files may wait, too. A leader of 0.5 would take it for the load of a dump."""
+    return cluster_version(view.cluster) >= Release(0, 6)
+
+
+def starting_service(view: View, restore: BackupRestore) -> Service | None:
+    """Return a service with a task that is to run on the restored data, and does not yet."""
+    copy = copy_on(view.named(VOLUME, restore.volume), restore.node_id)
+    node = view.nodes.get(restore.node_id)
+    if copy is None or node is None:
+        return None
+    for task in _claiming_tasks(view, copy):
+        if task.status.state < TASK_STATE_RUNNING and restore.volume in local_data(task, node):
+            return view.services[task.service_id]
+    return None
+
+
+def _claiming_tasks(view: View, copy: Copy) -> Iterator[Task]:
+    """Yield the wanted tasks of the copy's services that are on its node, or whose slots will take them there."""
+    for service in (view.named(SERVICE, name) for name in services_of(copy)):
+        if service is None or is_job(service.spec):
+            continue
+        slots = slots_of(copy, name_of(service))
+        for task in filter(is_wanted, view.tasks_of_service(service.id).values()):
+            if task.node_id == copy.node_id or (not task.node_id and task.slot in slots):
+                yield task
