@@ -82,6 +82,7 @@ from swarm_manager.leader.planner_loop import PlannerLoop
 from swarm_manager.leader.restore_runner import RestoreRunner
 from swarm_manager.leader.revision_judge import judge_revisions
 from swarm_manager.leader.route_prober import RouteProber
+from swarm_manager.leader.sharing_prober import SharingProber
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.target_reader import read_targets
 from swarm_manager.leader.volume_mover import VolumeMover
@@ -424,6 +425,7 @@ class Manager:
                 "images": self._image_keeper.run,
                 "late images": LateImages(store, self._tunnels, sessions.is_connected).run,
                 "state backups": StateCopier(store).run,
+                "shared targets": SharingProber(store, self._tunnels).run,
                 "restored targets": partial(read_targets, store),
                 "ca": CaRotator(store).run,
                 "certificates": CertificateKeeper(store).run,

@@ -37,6 +37,7 @@ class BackupTarget(_message.Message):
     CHECK_FIELD_NUMBER: _builtins.int
     PRUNING_HOST_FIELD_NUMBER: _builtins.int
     WANTED_CHECK_FIELD_NUMBER: _builtins.int
+    SHARING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     is_unread: _builtins.bool
@@ -77,6 +78,10 @@ class BackupTarget(_message.Message):
     def wanted_check(self) -> Global___WantedCheck:
         """the latest that an admin asked for"""
 
+    @_builtins.property
+    def sharing(self) -> Global___SharingCheck:
+        """of a folder, once the cluster has had two nodes"""
+
     def __init__(
         self,
         *,
@@ -92,14 +97,41 @@ class BackupTarget(_message.Message):
         check: Global___RepositoryCheck | None = ...,
         pruning_host: _builtins.str = ...,
         wanted_check: Global___WantedCheck | None = ...,
+        sharing: Global___SharingCheck | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "meta", b"meta", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "meta", b"meta", "sharing", b"sharing", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "pruning_host", b"pruning_host", "read_only", b"read_only", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "pruning_host", b"pruning_host", "read_only", b"read_only", "sharing", b"sharing", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupTarget: _TypeAlias = BackupTarget  # noqa: Y015
+
+@_typing.final
+class SharingCheck(_message.Message):
+    """Whether a second node has found a file that the leader wrote into a target's folder."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URL_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    url: _builtins.str
+    """the folder; the result says nothing of another one"""
+    error: _builtins.str
+    """what happened instead; empty: it has"""
+    def __init__(
+        self,
+        *,
+        url: _builtins.str = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SharingCheck: _TypeAlias = SharingCheck  # noqa: Y015
 
 @_typing.final
 class RepositoryCheck(_message.Message):

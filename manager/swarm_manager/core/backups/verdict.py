@@ -24,6 +24,7 @@ from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S, runs_def
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
+from swarm_manager.core.backups.sharing import is_served_by, why_unshared
 from swarm_manager.core.backups.state_copies import awaits_state
 from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.backups.unattended import last_loaded_s
@@ -38,6 +39,12 @@ NO_TARGET = "no target"
 CHECK_FAILED = "backup_check_failed"
 CHECK_AGAIN = Remedy(action="Have an admin check the target.", cli="an admin runs 'swarm-cli backups target check'")
 ADD_TARGET = Remedy(action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backups target add'")
+ON_ONE_NODE = "backup_on_one_node"
+MOVE_TARGET = Remedy(
+    action="Move the target's files to storage outside the cluster that all nodes reach, or add another target.",
+    cli="move its files to shared storage and mount that on every node, or use a server outside the cluster with "
+    "'swarm-cli backups target add'",
+)
 
 
 class Fault(NamedTuple):
@@ -71,10 +78,12 @@ def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s:
     is_rehearsal = view.cluster is not None and view.cluster.HasField("rehearsal")  # which takes no backups
     faults = [
         *_of_restore(series, good),
+        *_of_partial_restore(series, good),
         *_of_latest_run(series, good),
         *_of_repository(series),
         *_of_targets(view, series, policy, good),
         *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
+        *_of_place(view, series, good),
         *_of_loads(view, series, policy, good, now_s),
     ]
     return Verdict(_judgement(view, series, faults, good), faults, good)
@@ -108,6 +117,18 @@ def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fau
         cli=f"'swarm-cli backups ls {name}' lists what can be restored",
     )
     yield Fault("restore failed", reason, remedy, kind=RESTORE_FAILED, title=f"The restore of {_place(series)} failed")
+
+
+def _of_partial_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
+    """Report what a load has left out, until the next good backup. No one watches an automatic restore."""
+    restore = series.restore
+    if restore.is_partial and restore.phase == restore.PHASE_DONE and (good is None or good.taken_s < restore.ended_s):
+        remedy = Remedy(
+            action="Create what is missing, and take a backup.",
+            cli=f"create what is missing, and run 'swarm-cli backups run {quote(name_of(series))}'",
+        )
+        title = f"The restore of {_place(series)} is incomplete"
+        yield Fault("restore incomplete", " ".join(restore.warnings), remedy, kind=RESTORE_FAILED, title=title)
 
 
 def _of_latest_run(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
@@ -153,6 +174,20 @@ def _of_targets(
     for name in sorted(set(map(name_of, failing))):
         remedy = Remedy(action="Have an admin check it.", cli="an admin sees why with 'swarm-cli backups target ls'")
         yield Fault("target failing", f"The target {name} is out of reach or damaged.", remedy)
+
+
+def _of_place(view: View, series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
+    """Judge whether the last good backup outlives its node. A folder that is not shared is its target's problem."""
+    if good is None:
+        return
+    target = view.backup_targets[good.target_id]
+    if why_unshared(view, target):
+        reason = f"No second node is known to read the target {name_of(target)}."
+        yield Fault("on one node", reason, MOVE_TARGET, SEVERITY_WARNING)
+    elif is_served_by(view, target, series.spec.node_id):
+        reason = f"The server of the target {name_of(target)} is the node that has the data."
+        title = f"The backups of {_place(series)} would be lost with that node"
+        yield Fault("on one node", reason, MOVE_TARGET, SEVERITY_WARNING, ON_ONE_NODE, title)
 
 
 def _of_schedule(

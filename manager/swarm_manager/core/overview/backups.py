@@ -16,12 +16,15 @@ from swarm_manager.core.backups.policies import (
     services_with_data,
     target_of,
 )
+from swarm_manager.core.backups.sharing import why_unshared
 from swarm_manager.core.backups.verdict import (
     ADD_TARGET,
     CHECK_AGAIN,
     CHECK_FAILED,
     DOUBTFUL,
+    MOVE_TARGET,
     NO_TARGET,
+    ON_ONE_NODE,
     RESTORE_FAILED,
     Fault,
     verdict_of,
@@ -45,6 +48,10 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
         if target.check.error:
             title = f"The cluster's state in {name_of(target)} failed its check"
             fault = Fault("check failed", target.check.error, CHECK_AGAIN, kind=CHECK_FAILED, title=title)
+            yield found(_of_fault(fault), Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
+        if why := why_unshared(view, target):
+            title = f"The backups in {name_of(target)} may be lost with one node"
+            fault = Fault("on one node", why, MOVE_TARGET, SEVERITY_WARNING, ON_ONE_NODE, title)
             yield found(_of_fault(fault), Scope(permission_noun(BACKUP_TARGET), name_of(target)), target.id)
         yield from _of_images(target)
     without_target = set()

@@ -53,6 +53,7 @@ _BY_KIND = {
     "quorum": Repair.ACTION_CHANGE_NODES,
     "backup_failed": Repair.ACTION_SET_BACKUP_TARGETS,
     CHECK_FAILED: Repair.ACTION_SET_BACKUP_TARGETS,
+    "backup_on_one_node": Repair.ACTION_SET_BACKUP_TARGETS,
     "channel_failing": Repair.ACTION_SET_ALERT_CHANNELS,
     "route_certificate": Repair.ACTION_SET_ACME,
 }
