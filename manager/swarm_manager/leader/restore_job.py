@@ -29,7 +29,7 @@ from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
 from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.recipes import PARTIAL_LOAD
-from swarm_manager.core.backups.restarts import starting_service, waits_after_files
+from swarm_manager.core.backups.restarts import awaited_task, unstarted_tasks, waits_after_files
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
@@ -261,7 +261,7 @@ class RestoreJobs:
             await self._until(group, partial(_awaited_start, group), _RESTART_TIMEOUT_S)
 
         def conclude(current: BackupSeries) -> None:
-            if _awaited_start([current], self.store.snapshot):
+            if unstarted_tasks(self.store.snapshot, current.restore):
                 current.restore.warnings.append(f"The service of {name_of(current)} does not run yet; check its tasks.")
             end(current.restore, int(self.wall_s()))
 
@@ -402,8 +402,8 @@ def _awaited_disconnect(restore: BackupRestore, view: View) -> str:
 
 def _awaited_start(group: list[BackupSeries], view: View) -> str:
     for series in group:
-        if service := starting_service(view, series.restore):
-            return f"Waiting for {name_of(service)} to start on the restored data."
+        if task := awaited_task(view, series.restore):
+            return f"Waiting for {task.service_annotations.name} to start on the restored data."
     return ""
 
 

@@ -91,6 +91,7 @@ def test_data_that_the_state_lacks_or_that_never_got_their_backup_fail_the_comma
     done = shop.restore("--all")
     assert (done.code, "Restored shop_logs" in done.out) == (1, True)
     assert "shop_data on n2 has no backup" in done.err
+    assert "The service of shop_logs does not run yet" in done.err
     assert "blog_data is newer than the cluster's state" in done.err
 
 

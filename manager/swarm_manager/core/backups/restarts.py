@@ -4,12 +4,13 @@ from collections.abc import Iterator
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.kinds import SERVICE, VOLUME, name_of
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
+from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copy_on
 from swarm_manager.core.data.mounts import local_data
@@ -21,16 +22,31 @@ def waits_after_files(view: View) -> bool:
     return cluster_version(view.cluster) >= Release(0, 6)
 
 
-def starting_service(view: View, restore: BackupRestore) -> Service | None:
-    """Return a service with a task that is to run on the restored data, and does not yet."""
+def unstarted_tasks(view: View, restore: BackupRestore) -> list[Task]:
+    """Return the tasks that are to run on the restored data, and do not yet."""
     copy = copy_on(view.named(VOLUME, restore.volume), restore.node_id)
     node = view.nodes.get(restore.node_id)
     if copy is None or node is None:
-        return None
-    for task in _claiming_tasks(view, copy):
-        if task.status.state < TASK_STATE_RUNNING and restore.volume in local_data(task, node):
-            return view.services[task.service_id]
+        return []
+    unstarted = (task for task in _claiming_tasks(view, copy) if task.status.state < TASK_STATE_RUNNING)
+    return [task for task in unstarted if restore.volume in local_data(task, node)]
+
+
+def awaited_task(view: View, restore: BackupRestore) -> Task | None:
+    """Return an unstarted task. One that lacks other data is not awaited, as the user has yet to restore those."""
+    for task in unstarted_tasks(view, restore):
+        others = set(local_data(task, view.nodes[restore.node_id])) - {restore.volume}
+        if not any(_is_lost(view, name, restore.node_id) for name in others):
+            return task
     return None
+
+
+def _is_lost(view: View, name: str, node_id: str) -> bool:
+    volume = view.named(VOLUME, name)
+    if volume is None:
+        return False
+    own = copy_on(volume, node_id)
+    return any(is_away(view, copy) for copy in ([own] if own else volume.data))
 
 
 def _claiming_tasks(view: View, copy: Copy) -> Iterator[Task]:
