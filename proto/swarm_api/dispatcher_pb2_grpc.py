@@ -60,6 +60,11 @@ class DispatcherStub:
                 request_serializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
                 _registered_method=True)
+        self.ReportCopy = channel.unary_unary(
+                '/swarm.v1.Dispatcher/ReportCopy',
+                request_serializer=swarm__api_dot_dispatcher__pb2.ReportCopyRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_dispatcher__pb2.ReportCopyResponse.FromString,
+                _registered_method=True)
         self.DialNode = channel.unary_unary(
                 '/swarm.v1.Dispatcher/DialNode',
                 request_serializer=swarm__api_dot_dispatcher__pb2.DialNodeRequest.SerializeToString,
@@ -78,6 +83,8 @@ class DispatcherServicer:
     def Session(self, request, context):
         """Registers the node and streams its assignments until one side ends it. A manager that is not the leader answers
         FAILED_PRECONDITION with the leader's API address in the trailing metadata `leader-address` (absent: none known).
+        While another daemon has the node's session: UNAVAILABLE until that one is silent or proves to be alive, and in the
+        second case FAILED_PRECONDITION with its address in `original-address`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -109,6 +116,13 @@ class DispatcherServicer:
 
     def PreviewLeave(self, request, context):
         """What the cluster loses if the caller leaves.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReportCopy(self, request, context):
+        """The caller is a copy of its node's machine, and runs nothing. It repeats this while it is switched on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -157,6 +171,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.PreviewLeave,
                     request_deserializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.FromString,
                     response_serializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.SerializeToString,
+            ),
+            'ReportCopy': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportCopy,
+                    request_deserializer=swarm__api_dot_dispatcher__pb2.ReportCopyRequest.FromString,
+                    response_serializer=swarm__api_dot_dispatcher__pb2.ReportCopyResponse.SerializeToString,
             ),
             'DialNode': grpc.unary_unary_rpc_method_handler(
                     servicer.DialNode,
@@ -304,6 +323,33 @@ class Dispatcher:
             '/swarm.v1.Dispatcher/PreviewLeave',
             swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
             swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportCopy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Dispatcher/ReportCopy',
+            swarm__api_dot_dispatcher__pb2.ReportCopyRequest.SerializeToString,
+            swarm__api_dot_dispatcher__pb2.ReportCopyResponse.FromString,
             options,
             channel_credentials,
             insecure,

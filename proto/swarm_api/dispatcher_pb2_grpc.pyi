@@ -35,6 +35,8 @@ class DispatcherStub:
     Session: _grpc.UnaryStreamMultiCallable[_dispatcher_pb2.SessionRequest, _dispatcher_pb2.SessionMessage]
     """Registers the node and streams its assignments until one side ends it. A manager that is not the leader answers
     FAILED_PRECONDITION with the leader's API address in the trailing metadata `leader-address` (absent: none known).
+    While another daemon has the node's session: UNAVAILABLE until that one is silent or proves to be alive, and in the
+    second case FAILED_PRECONDITION with its address in `original-address`.
     """
     Heartbeat: _grpc.StreamStreamMultiCallable[_dispatcher_pb2.HeartbeatRequest, _dispatcher_pb2.HeartbeatResponse]
     """Each heartbeat is answered. They share one stream, because a call for each costs the leader twice as much.
@@ -49,6 +51,8 @@ class DispatcherStub:
     """
     PreviewLeave: _grpc.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]
     """What the cluster loses if the caller leaves."""
+    ReportCopy: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCopyRequest, _dispatcher_pb2.ReportCopyResponse]
+    """The caller is a copy of its node's machine, and runs nothing. It repeats this while it is switched on."""
     DialNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -64,6 +68,8 @@ class DispatcherAsyncStub(DispatcherStub):
     Session: _aio.UnaryStreamMultiCallable[_dispatcher_pb2.SessionRequest, _dispatcher_pb2.SessionMessage]  # type: ignore[assignment]
     """Registers the node and streams its assignments until one side ends it. A manager that is not the leader answers
     FAILED_PRECONDITION with the leader's API address in the trailing metadata `leader-address` (absent: none known).
+    While another daemon has the node's session: UNAVAILABLE until that one is silent or proves to be alive, and in the
+    second case FAILED_PRECONDITION with its address in `original-address`.
     """
     Heartbeat: _aio.StreamStreamMultiCallable[_dispatcher_pb2.HeartbeatRequest, _dispatcher_pb2.HeartbeatResponse]  # type: ignore[assignment]
     """Each heartbeat is answered. They share one stream, because a call for each costs the leader twice as much.
@@ -78,6 +84,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """
     PreviewLeave: _aio.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]  # type: ignore[assignment]
     """What the cluster loses if the caller leaves."""
+    ReportCopy: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCopyRequest, _dispatcher_pb2.ReportCopyResponse]  # type: ignore[assignment]
+    """The caller is a copy of its node's machine, and runs nothing. It repeats this while it is switched on."""
     DialNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]  # type: ignore[assignment]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -96,6 +104,8 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.SessionMessage], _abc.AsyncIterator[_dispatcher_pb2.SessionMessage]]:
         """Registers the node and streams its assignments until one side ends it. A manager that is not the leader answers
         FAILED_PRECONDITION with the leader's API address in the trailing metadata `leader-address` (absent: none known).
+        While another daemon has the node's session: UNAVAILABLE until that one is silent or proves to be alive, and in the
+        second case FAILED_PRECONDITION with its address in `original-address`.
         """
 
     @_abc_1.abstractmethod
@@ -134,6 +144,14 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_types_pb2.PreviewLeaveResponse, _abc.Awaitable[_types_pb2.PreviewLeaveResponse]]:
         """What the cluster loses if the caller leaves."""
+
+    @_abc_1.abstractmethod
+    def ReportCopy(
+        self,
+        request: _dispatcher_pb2.ReportCopyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.ReportCopyResponse, _abc.Awaitable[_dispatcher_pb2.ReportCopyResponse]]:
+        """The caller is a copy of its node's machine, and runs nothing. It repeats this while it is switched on."""
 
     @_abc_1.abstractmethod
     def DialNode(

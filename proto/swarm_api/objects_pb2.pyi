@@ -562,6 +562,7 @@ class Node(_message.Message):
     FORCED_TASK_IDS_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
     IS_SEARCHED_FIELD_NUMBER: _builtins.int
+    MACHINE_COPY_FIELD_NUMBER: _builtins.int
     ENGINE_SILENCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
@@ -615,6 +616,10 @@ class Node(_message.Message):
         """set until a rolling reboot has finished with it"""
 
     @_builtins.property
+    def machine_copy(self) -> Global___MachineCopy:
+        """the one that reported last; not set while the cluster version is 0.5 or earlier"""
+
+    @_builtins.property
     def engine_silence(self) -> Global___EngineSilence: ...
     def __init__(
         self,
@@ -637,11 +642,12 @@ class Node(_message.Message):
         forced_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         reboot: Global___NodeReboot | None = ...,
         is_searched: _builtins.bool | None = ...,
+        machine_copy: Global___MachineCopy | None = ...,
         engine_silence: Global___EngineSilence | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "engine_silence", b"engine_silence", "former_spec", b"former_spec", "is_searched", b"is_searched", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "engine_silence", b"engine_silence", "former_spec", b"former_spec", "is_searched", b"is_searched", "machine_copy", b"machine_copy", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "engine_silence", b"engine_silence", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "is_searched", b"is_searched", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched", "accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "engine_silence", b"engine_silence", "forced_task_ids", b"forced_task_ids", "former_spec", b"former_spec", "id", b"id", "is_searched", b"is_searched", "machine_copy", b"machine_copy", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "reboot", b"reboot", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_searched: _TypeAlias = _typing.Literal["is_searched"]  # noqa: Y015
     _WhichOneofArgType__is_searched: _TypeAlias = _typing.Literal["_is_searched", b"_is_searched"]  # noqa: Y015
@@ -674,6 +680,33 @@ class EngineSilence(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___EngineSilence: _TypeAlias = EngineSilence  # noqa: Y015
+
+@_typing.final
+class MachineCopy(_message.Message):
+    """Another machine that has a node's identity, such as a booted snapshot."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    SEEN_AT_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    @_builtins.property
+    def seen_at(self) -> _timestamp_pb2.Timestamp:
+        """by the leader's wall clock"""
+
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+        seen_at: _timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["seen_at", b"seen_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "seen_at", b"seen_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MachineCopy: _TypeAlias = MachineCopy  # noqa: Y015
 
 @_typing.final
 class NodeReboot(_message.Message):

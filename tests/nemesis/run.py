@@ -4,12 +4,14 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from testbed.cluster import Testbed
 from testbed.errors import NotReached
 from tests.linearizability.history import Outcome
+from tests.nemesis.copies import copied_manager
 from tests.nemesis.faults import Nemesis
 from tests.nemesis.fleet import Fleet
 from tests.nemesis.judge import judge
@@ -31,11 +33,13 @@ class Order:
     clients: int = 6
     stale_reads: bool = False
     has_workers: bool = True  # and a service whose tasks fail all along
+    has_copy: bool = False  # of a manager's machine
 
     @property
     def command(self) -> str:
         """How a person runs it again."""
         chosen = "" if self.kinds == tuple(Kind) else f" --faults {','.join(self.kinds)}"
+        chosen += " --copy" if self.has_copy else ""
         return f"scripts/nemesis --seed {self.seed} --seconds {self.seconds:g} --managers {self.managers}{chosen}"
 
     def schedule(self) -> list[Fault]:
@@ -82,7 +86,8 @@ def harass(cluster: Cluster, order: Order, folder: Path, attack: Callable[[Nemes
     fleet = Fleet(cluster, order.seconds) if order.has_workers else None
     clients = cluster.clients(history, order.seed, order.clients, stale_reads=order.stale_reads)
     try:
-        attack(nemesis)
+        with copied_manager(cluster) if order.has_copy else nullcontext():
+            attack(nemesis)
         nemesis.heal()
         faults = _converge(cluster)
         faults += nemesis.deserters

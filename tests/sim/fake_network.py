@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from swarm_manager.raft import codec
-from swarm_manager.raft.network.links import LinkHandler
+from swarm_manager.raft.network.links import LinkHandler, may_replace
 
 from tests.sim.clocks import Clock
 
@@ -21,6 +21,15 @@ HANDSHAKE_TYPES = frozenset({codec.MESSAGES["hello"][0], codec.MESSAGES["not_mem
 DEAD_S = 2.5
 UP, DOWN = b"", b"\0"  # in a member's inbox: the link to this peer came up, or went down
 Pair = frozenset[str]
+COPY = "'"  # the machine m1' is a copy of m1, and has its id in Raft
+
+
+def raft_id(machine: str) -> str:
+    return machine.removesuffix(COPY)
+
+
+def twin_of(machine: str) -> str:
+    return raft_id(machine) if machine.endswith(COPY) else machine + COPY
 
 
 @dataclass(order=True)
@@ -50,6 +59,7 @@ class Network:
         self._rng = rng
         self._now = now
         self.weather = Weather()
+        self.newer_link_wins = False
         self.members: dict[str, SimLinks] = {}
         self.cut: dict[tuple[str, str], float] = {}  # direction: since
         self._links: dict[Pair, int] = {}
@@ -154,9 +164,22 @@ class Network:
         if due > now:
             return
         del self._dial_at[pair]
+        if not (self._make_room(one, other) and self._make_room(other, one)):
+            return
         self._links[pair] = next(self._numbers)
         for me, peer in ((one, other), (other, one)):
             self.members[me].inbox.append((peer, UP))
+
+    def _make_room(self, member: str, newcomer: str) -> bool:
+        """A member has one link for each id. Returns whether the newcomer gets it; members dial only originals."""
+        twin = twin_of(newcomer)
+        if not self.linked(member, twin):
+            return True
+        if self.newer_link_wins or may_replace(twin, newcomer, is_dialled=not newcomer.endswith(COPY)):
+            self.reset(frozenset((member, twin)))
+            return True
+        self.counts["links of copies refused"] += 1
+        return False
 
     def reset(self, pair: Pair) -> None:
         """Break a link; what was in flight on it is lost."""
@@ -194,13 +217,16 @@ class SimLinks:
         self.peers = dict(addresses)
 
     def send(self, peer: str, *frames: bytes) -> bool:
-        return all(self._network.send(self.node_id, peer, frame) for frame in frames)
+        return all(self._network.send(self.node_id, self._machine_of(peer), frame) for frame in frames)
+
+    def _machine_of(self, peer: str) -> str:
+        return peer + COPY if self._network.linked(self.node_id, peer + COPY) else peer
 
     def backlog_bytes(self, peer: str) -> int:
         return 0
 
     def drop(self, peer: str, reason: str) -> None:
-        self._network.close(self.node_id, peer)
+        self._network.close(self.node_id, self._machine_of(peer))
 
     def tick(self) -> float:
         return float("inf")

@@ -5,6 +5,7 @@ Each control also increases the faults that its mitigation is for, so that a vio
 
 from collections.abc import Callable
 from concurrent.futures import Future
+from dataclasses import replace
 from typing import Any
 
 from swarm_manager.raft.codec import Entry, Message
@@ -135,6 +136,8 @@ class _AppliesAgain(RaftCore):
         self.applier = _Forgetful(self, self.journal, self.snapshots, args[1])
 
 
+#: Every mitigation is on. The members stay the same, so that a copy has no quorum of former ones.
+WITH_COPIES = Sabotage(copies=True, members=3, churn=0.0)
 SABOTAGES: dict[str, Callable[[], Sabotage]] = {
     "fsync": lambda: Sabotage(no_fsync=True),
     "filter": lambda: Sabotage(core=_NoFilter),
@@ -145,6 +148,7 @@ SABOTAGES: dict[str, Callable[[], Sabotage]] = {
     "snapshot-checks": lambda: Sabotage(core=_NoSnapshotChecks, members=5, compact_entries=8),
     "read-round": lambda: Sabotage(core=_NoReadRound, members=3, reads=8.0),
     "apply-once": lambda: Sabotage(core=_AppliesAgain, workload=LogWorkload),
+    "living-link": lambda: replace(WITH_COPIES, newer_link_wins=True),
     "request-ids": lambda: Sabotage(workload=lambda: StoreWorkload(request_ids=False)),
     "versions": lambda: Sabotage(workload=lambda: StoreWorkload(versions=False)),
 }

@@ -5,6 +5,7 @@ import traceback
 from collections import Counter
 from dataclasses import dataclass, replace
 
+from tests.sim.copies import run_beside_original, take_snapshot
 from tests.sim.faults import churn, draw_weather, strike
 from tests.sim.log_workload import LogWorkload
 from tests.sim.oracle import Violation
@@ -31,7 +32,8 @@ def run(seed: int, sabotage: Sabotage | None = None, steps: int = STEPS) -> Outc
     world = _world(seed, sabotage or Sabotage())
     violation = ""
     try:
-        _play(world, steps)
+        play = _play_with_copies if world.sabotage.copies else _play
+        play(world, steps)
         world.heal()
         world.converge()
         world.workload.finish(world)
@@ -76,6 +78,16 @@ def _play(world: World, steps: int) -> None:
             churn(world)
         for _ in range(rng.randrange(1, 6)):
             world.advance()
+
+
+def _play_with_copies(world: World, steps: int) -> None:
+    """Faults come before each snapshot, while it ages, and after it has run."""
+    _play(world, steps // 4)
+    for _ in range(2):
+        copy = take_snapshot(world)
+        _play(world, steps // 4)
+        run_beside_original(world, copy)
+    _play(world, steps // 4)
 
 
 def _counts(world: World) -> Counter[str]:

@@ -15,6 +15,7 @@ REGRESSIONS = Path(__file__).with_name("regressions.txt")
 #: Where few histories show the violation, the search begins at one. After a change of the simulation it takes longer.
 FIRST_SEEDS = {
     "barrier": 21,
+    "living-link": 3,
     "read-round": 80,
     "self-count": 169,
     "snapshot-checks": 467,
@@ -98,3 +99,10 @@ def test_with_a_mitigation_off_the_violation_is_found(mitigation: str) -> None:
     )
     assert done.returncode == 1, f"nothing was found without {mitigation}: {done.stdout}{done.stderr}"
     assert f"--without {mitigation}" in done.stdout, "the command that replays it is printed"
+
+
+@pytest.mark.long
+def test_histories_with_a_copied_manager_hold() -> None:
+    done = simulate("--seeds", "3", "--copies")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert happened(done)["links of copies refused"]

@@ -20,7 +20,7 @@ from swarm_manager.raft.storage.encrypted_frames import Writer
 
 from tests.sim.clocks import Clock, MemberClock
 from tests.sim.fake_disk import DurableFiles, FakeDisk, PowerCut
-from tests.sim.fake_network import DOWN, UP, Network, SimLinks, Weather
+from tests.sim.fake_network import DOWN, UP, Network, SimLinks, Weather, raft_id
 from tests.sim.log_workload import LogWorkload
 from tests.sim.oracle import Oracle, Violation
 from tests.sim.workload import Machine, Workload
@@ -45,6 +45,8 @@ class Sabotage:
     churn: float = 1.0  # how often members change, as above
     disk_faults: float = 1.0  # how often disks fill up or fail, as above
     dies_after_voting: float = 0.0  # probability that a member is killed right after it voted for another
+    copies: bool = False  # snapshots of members boot beside them
+    newer_link_wins: bool = False
 
 
 @dataclass
@@ -118,6 +120,7 @@ class World:
         self.sabotage = sabotage
         self.clock = Clock()
         self.network = Network(self.rng, self.clock)
+        self.network.newer_link_wins = sabotage.newer_link_wins
         self.oracle = Oracle(watch_votes=not sabotage.forget_votes)
         self.workload: Workload = (sabotage.workload or LogWorkload)()
         self.stats: Counter[str] = Counter()
@@ -187,7 +190,7 @@ class World:
 
     def _config(self, member: SimMember) -> RaftConfig:
         return RaftConfig(
-            node_id=member.node_id,
+            node_id=raft_id(member.node_id),
             listen=ADDRESS,
             advertise=ADDRESS,
             cluster_id="sim",
@@ -233,7 +236,7 @@ class World:
         self._restart_and_work()
         self.network.keep_links()
         for receiver, sender, frame in self.network.arrived():
-            if members[receiver].core is not None:
+            if receiver in members and members[receiver].core is not None:
                 members[receiver].links.inbox.append((sender, frame))
         for member in list(members.values()):
             ready = member.core is not None and (member.links.inbox or member.wake_at <= clock.now)
@@ -287,7 +290,8 @@ class World:
         core = member.core
         assert core is not None
         inbox, member.links.inbox = member.links.inbox, []
-        for peer, frame in inbox:
+        for machine, frame in inbox:
+            peer = raft_id(machine)
             if frame == UP:
                 core.transport.link_up(peer)
             elif frame == DOWN:

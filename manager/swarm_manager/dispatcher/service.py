@@ -5,6 +5,7 @@ Only the leader answers.  Another manager refuses, and names the leader in the t
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 
@@ -16,6 +17,8 @@ from swarm_api.dispatcher_pb2 import (
     DialNodeResponse,
     HeartbeatRequest,
     HeartbeatResponse,
+    ReportCopyRequest,
+    ReportCopyResponse,
     SessionMessage,
     SessionRequest,
     TunnelDownward,
@@ -26,7 +29,7 @@ from swarm_api.dispatcher_pb2 import (
     WaitAppliedResponse,
 )
 from swarm_api.epochs import epoch_of
-from swarm_api.objects_pb2 import Node
+from swarm_api.objects_pb2 import Node, NodeDescription
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
@@ -35,14 +38,15 @@ from swarm_api.types_pb2 import NODE_STATE_READY, PreviewLeaveRequest, PreviewLe
 
 from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
-from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
+from swarm_manager.core.cluster.heartbeats import down_after_ns, period_ns, until_next_ns
+from swarm_manager.core.cluster.machine_copies import with_copy
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.impact import cost_of_leaving
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
 from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
@@ -101,6 +105,7 @@ class DispatcherRpcs:
         with contextlib.ExitStack() as closing:
             with self._sessions.admitting(node_id):
                 node = await self._admit(node_id, request)
+                self._sessions.refuse_newcomer(node, request, down_after_ns(self._store.snapshot) / SECOND_NS)
                 session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
                 closing.callback(self._sessions.close, session)
                 await self._reports.register(node_id, request.description, request.address)
@@ -215,6 +220,7 @@ class DispatcherRpcs:
         async for heartbeat in requests:
             self._refuse_unless_leading()
             session = self._sessions.heard(node_id, heartbeat.session_id)
+            session.heartbeats += 1
             session.applied(heartbeat.applied_sequence)
             session.busy_tasks = tuple(task for task in heartbeat.busy_tasks if task in self._store.snapshot.tasks)
             if heartbeat.HasField("load"):
@@ -251,6 +257,18 @@ class DispatcherRpcs:
         self._refuse_unless_leading()
         view, node_id = self._store.snapshot, caller().id
         return PreviewLeaveResponse(warnings=cost_of_leaving(view, node_id), blockers=blockers(view, {node_id: None}))
+
+    async def ReportCopy(self, request: ReportCopyRequest) -> ReportCopyResponse:
+        """Record that a copy of the caller's node is switched on, or has left."""
+        self._refuse_unless_leading()
+        refuse_description(NodeDescription(), request.address)
+        node = with_copy(self._store.snapshot, caller().id, request.address, time.time_ns())
+        if node is not None:
+            changes = ChangeSetBuilder()
+            changes.update(node)
+            if not isinstance(await self._store.propose(changes.change_set, self._sessions.term), Committed):
+                raise UnavailableError(f"Node {node.id} changed while its copy was recorded; try again.")
+        return ReportCopyResponse()
 
     async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:
         """Wait until the nodes that matter to a stop, or to a start, have applied what was committed so far."""

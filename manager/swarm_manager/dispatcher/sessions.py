@@ -19,8 +19,10 @@ Theory of operation
     docs/internals/design.md#starts-and-stops).  That knowledge outlasts the session.
     Its times come from `_steady_s`: their order counts.
 
-    Two daemons can run with one identity, after a disk was cloned.  The one that started later keeps the session.  The
-    other is refused from then on, with the reason; otherwise they would take the session from each other endlessly.
+    Two daemons can run with one identity, after a disk was cloned.  The one that has the session keeps it, and the
+    newcomer is told to try again until one of two things is known.  Either the session ends or stays silent: then the
+    newcomer is the node, restarted or replaced.  Or two more heartbeats arrive.  A daemon sends a heartbeat only after
+    the answer to the last one, so the second was sent while the newcomer ran, and the newcomer is a copy.
 """
 
 import asyncio
@@ -31,8 +33,10 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
+from swarm_api._machine_copies import ORIGINAL_ADDRESS
 from swarm_api.defaults import LOAD_PERIOD_S
-from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
+from swarm_api.dispatcher_pb2 import Dial, ManagerPeer, SessionRequest
+from swarm_api.objects_pb2 import Node
 from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.specs_pb2 import NodeSpec
 
@@ -45,6 +49,7 @@ from swarm_manager.errors import (
     NotFoundError,
     NotLeaderError,
     RefusedError,
+    UnavailableError,
 )
 
 _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the reports that it causes
@@ -55,6 +60,17 @@ _MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms no
 _MAX_LOAD_AGE_S = 4 * LOAD_PERIOD_S
 _POLL_INTERVAL_S = 0.05
 _LOOP_LAG_S = 0.05  # a loop that was later than this may have taken old heartbeats for new ones
+_HEARTBEATS_AS_PROOF = 2  # the first may have been on its way when its daemon ended
+_MAX_NEWCOMERS = 256  # that are remembered for one session
+_RECONNECT_S = 3.0  # for a living node to find a new leader
+
+
+class CopyError(RefusedError):
+    """The caller is a copy of a node that is alive; the trailing metadata names the node's address."""
+
+    def __init__(self, node_id: str, address: str) -> None:
+        super().__init__(f"Node {node_id} runs at {address}, and this machine is a copy of it; leave, then join again.")
+        self.trailing = ((ORIGINAL_ADDRESS, address),)
 
 
 @dataclass(eq=False, slots=True)
@@ -64,6 +80,10 @@ class NodeSession:
     id: str
     node_id: str
     boot_id: int
+    heard_at: float = 0.0
+    heartbeats: int = 0
+    #: By the boot id of each other daemon that has asked for this session: `heartbeats` when it first did.
+    newcomers: dict[int, int] = field(default_factory=dict)
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     urgent: asyncio.Event = field(default_factory=asyncio.Event)  # the reason to wake does not wait for the interval
     progress: asyncio.Event = field(default_factory=asyncio.Event)  # the node has applied another message
@@ -115,7 +135,6 @@ class Sessions:
         self._sessions: dict[str, NodeSession] = {}
         self._behind: dict[str, float] = {}  # since when a node whose session has ended may have missed changes
         self._restarted: dict[str, float] = {}  # when a node came back from a restart that it had announced
-        self._superseded: dict[str, set[int]] = {}
         self._began = 0.0
         self._last_tick = 0.0
         self._late_s = 0.0  # by which the event loop was late, in total
@@ -139,7 +158,6 @@ class Sessions:
         self._began, self.liveness = self._steady_s(), Liveness(self._attentive_s())
         self._behind.clear()
         self._restarted.clear()
-        self._superseded.clear()
 
     def end(self, reason: ManagerError) -> None:
         """This manager has lost its leadership: end all sessions, so that the nodes look for the new leader."""
@@ -163,19 +181,32 @@ class Sessions:
             if not is_refused:
                 liveness.heard(node_id, self._attentive_s())
 
+    def refuse_newcomer(self, node: Node, request: SessionRequest, down_after_s: float) -> None:
+        """Raise CopyError if another daemon of the node is alive, and UnavailableError while one may be."""
+        session = self._sessions.get(node.id)
+        if session is None:
+            has_moved = bool(request.address) and node.status.address not in ("", request.address)
+            is_awaited = node.id not in self._behind and self._steady_s() - self._began < _RECONNECT_S
+            if has_moved and is_awaited and not node.manager_address:  # a manager has asked its original itself
+                raise _undecided(node)
+            return
+        if session.boot_id == request.boot_id or self._attentive_s() - session.heard_at > down_after_s:
+            return
+        if len(session.newcomers) > _MAX_NEWCOMERS:
+            session.newcomers.clear()
+        before = session.newcomers.setdefault(request.boot_id, session.heartbeats)
+        if session.heartbeats - before >= _HEARTBEATS_AS_PROOF:
+            raise CopyError(node.id, node.status.address)
+        raise _undecided(node)
+
     def open(self, node_id: str, boot_id: int, *, has_restarted: bool = False) -> NodeSession:
         """Open a session for the node, in place of the one it had."""
         if self.term is None:
             raise NotLeaderError(LEADERSHIP_LOST)
-        if boot_id in self._superseded.get(node_id, ()):
-            raise _superseded(node_id)
         old = self._sessions.get(node_id)
-        if old is not None and old.boot_id == boot_id:
+        if old is not None:
             old.end(NotFoundError("The node opened another session."))
-        elif old is not None:
-            self._superseded.setdefault(node_id, set()).add(old.boot_id)
-            old.end(_superseded(node_id))
-        session = NodeSession(secrets.token_hex(12), node_id, boot_id)
+        session = NodeSession(secrets.token_hex(12), node_id, boot_id, heard_at=self._attentive_s())
         session.unsent_since = min(self._steady_s(), self._behind_since(node_id))
         if has_restarted:
             self._restarted[node_id] = self._steady_s()
@@ -194,6 +225,7 @@ class Sessions:
         session = self._sessions.get(node_id)
         if session is None or session.id != session_id:
             raise NotFoundError("The session is not known any more; open a new one.")
+        session.heard_at = self._attentive_s()
         self.liveness.heard(node_id, self._attentive_s())
         return session
 
@@ -224,7 +256,6 @@ class Sessions:
         """Drop what is remembered of a node that was removed."""
         self._behind.pop(node_id, None)
         self._restarted.pop(node_id, None)
-        self._superseded.pop(node_id, None)
         self.liveness.forget(node_id)
 
     def wake(self, node_ids: Iterable[str], *, urgent: bool = False) -> None:
@@ -321,8 +352,5 @@ class Sessions:
         return self.liveness.silence_s(node_id, self._attentive_s())
 
 
-def _superseded(node_id: str) -> RefusedError:
-    return RefusedError(
-        f"Another daemon with the identity of node {node_id} has started after this one and took over; stop one of "
-        "them (was the machine's disk cloned?)."
-    )
+def _undecided(node: Node) -> UnavailableError:
+    return UnavailableError(f"Another daemon of node {node.id} may still run at {node.status.address}; try again.")

@@ -19,12 +19,14 @@ from swarm_api.control_pb2 import (
     CreateConfigRequest,
     CreateServiceRequest,
     GetClusterRequest,
+    GetInfoRequest,
     GetRequest,
     ListRequest,
     RemoveNodeRequest,
     UpdateClusterRequest,
 )
 from swarm_api.control_pb2_grpc import ControlStub
+from swarm_api.dispatcher_pb2 import ReportCopyRequest, SessionRequest
 from swarm_api.node_pb2 import InitRequest
 from swarm_api.objects_pb2 import Node
 from swarm_api.security import identity
@@ -139,15 +141,25 @@ def test_a_frozen_leader_does_not_declare_its_nodes_down(manager: ManagerProcess
         assert (node.status.state, node.meta.version.index) == (NodeState.NODE_STATE_READY, before)
 
 
-def test_of_two_daemons_with_one_identity_the_older_learns_of_it(manager: ManagerProcess) -> None:
+def test_of_two_daemons_with_one_identity_the_newer_learns_that_it_is_a_copy(manager: ManagerProcess) -> None:
     worker = FakeWorker(manager, manager.tokens()["worker"])
     worker.open(manager)
-    old_stream = worker.stream
-    worker.boot_id += 1
-    worker.open(manager)
-    with refused(grpc.StatusCode.FAILED_PRECONDITION, "cloned"):
-        for _ in old_stream:
-            pass
+    other = SessionRequest(address="127.0.0.9", boot_id=worker.boot_id + 1)
+    with refused(grpc.StatusCode.UNAVAILABLE, "may still run"):
+        next(worker.dispatcher.Session(other, timeout=10))
+    worker.heartbeat()
+    worker.heartbeat()
+    with refused(grpc.StatusCode.FAILED_PRECONDITION, "is a copy"):
+        next(worker.dispatcher.Session(other, timeout=10))
+    worker.heartbeat()
+
+    def warnings() -> str:
+        return " ".join(manager.control.GetInfo(GetInfoRequest(), timeout=10).warnings)
+
+    worker.dispatcher.ReportCopy(ReportCopyRequest(address="127.0.0.9"), timeout=10)
+    assert "127.0.0.9 is a copy of this node at 127.0.0.1" in warnings()
+    worker.dispatcher.ReportCopy(ReportCopyRequest(), timeout=10)
+    assert "is a copy" not in warnings()
 
 
 # Starting

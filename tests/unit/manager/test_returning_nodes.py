@@ -114,6 +114,7 @@ async def test_an_empty_message_follows_a_large_one(scene: Scene, monkeypatch: p
 
 
 async def test_a_new_address_is_committed(scene: Scene) -> None:
+    await scene.connect("n1")
     await scene.connect("n1", "10.9.9.9")
     assert scene.store.snapshot.nodes["n1"].status.address == "10.9.9.9"
 

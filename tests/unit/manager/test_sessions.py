@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 from swarm_api.defaults import MAX_LAG_S
-from swarm_manager.dispatcher.sessions import Sessions
-from swarm_manager.errors import BadRequestError, NotFoundError, NotLeaderError, RefusedError
+from swarm_api.dispatcher_pb2 import SessionRequest
+from swarm_api.objects_pb2 import Node, NodeStatus
+from swarm_manager.dispatcher.sessions import CopyError, Sessions
+from swarm_manager.errors import BadRequestError, NotFoundError, NotLeaderError, RefusedError, UnavailableError
 
 
 class Clock:
@@ -102,7 +104,7 @@ def test_the_wait_for_a_session_is_no_silence_unless_a_clone_waits(sessions: Ses
         assert sessions.silence_s("n1") == 0
     clock.now += 2
     with pytest.raises(RefusedError), sessions.admitting("n1"):
-        sessions.open("n1", 1)
+        raise CopyError("n1", "10.0.0.1")
     assert sessions.silence_s("n1") == 2
 
 
@@ -123,14 +125,41 @@ def test_the_same_daemon_reopens_its_session(sessions: Sessions) -> None:
     assert sessions.heard("n1", new.id) is new
 
 
-def test_of_two_daemons_with_one_identity_the_later_wins_for_good(sessions: Sessions) -> None:
+def knock(sessions: Sessions, boot_id: int, address: str = "10.0.0.1") -> None:
+    node = Node(id="n1", status=NodeStatus(address="10.0.0.1"))
+    sessions.refuse_newcomer(node, SessionRequest(boot_id=boot_id, address=address), down_after_s=3)
+
+
+def test_a_newcomer_is_a_copy_only_after_two_more_heartbeats(sessions: Sessions) -> None:
     first = sessions.open("n1", 1)
-    second = sessions.open("n1", 2)
-    assert isinstance(first.ended, RefusedError)
-    assert "cloned" in str(first.ended)
-    with pytest.raises(RefusedError):
-        sessions.open("n1", 1)
-    assert sessions.heard("n1", second.id) is second
+    first.heartbeats = 10
+    for _ in range(2):
+        with pytest.raises(UnavailableError):
+            knock(sessions, 2)
+        first.heartbeats += 1
+    with pytest.raises(CopyError):
+        knock(sessions, 2)
+    assert first.ended is None
+    knock(sessions, 1)
+
+
+def test_a_newcomer_replaces_a_daemon_that_is_silent(sessions: Sessions, clock: Clock) -> None:
+    sessions.open("n1", 1)
+    clock.now += 4
+    knock(sessions, 2)
+
+
+def test_a_newcomer_replaces_a_daemon_that_has_ended_at_once(sessions: Sessions) -> None:
+    sessions.close(sessions.open("n1", 1))
+    knock(sessions, 2, "10.0.0.9")
+
+
+def test_a_new_leader_lets_the_known_address_come_first(sessions: Sessions, clock: Clock) -> None:
+    knock(sessions, 1)
+    with pytest.raises(UnavailableError):
+        knock(sessions, 2, "10.0.0.9")
+    clock.now += 4
+    knock(sessions, 2, "10.0.0.9")
 
 
 def test_an_old_stream_that_ends_late_leaves_the_new_session_alone(sessions: Sessions) -> None:

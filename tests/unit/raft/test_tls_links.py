@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from swarm_api.security.identity import ROLE_RAFT, NodeCredentials, new_key_and_csr, utc_now
 from swarm_manager.ca import pki
 from swarm_manager.raft.config import split_address
-from swarm_manager.raft.network import tls_link
+from swarm_manager.raft.network import tls_link, tls_links
 from swarm_manager.raft.network.poller import Poller
 from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.network.tls_link import MAX_FRAME_BYTES, TlsLink
@@ -82,6 +82,27 @@ def poll_until_linked(one: Side, other: Side) -> None:
         for side in (one, other):
             side.poller.poll(0.001)
     raise AssertionError("they never linked")
+
+
+def test_a_copy_on_another_host_does_not_take_a_living_link(
+    sides: tuple[Side, Side], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one, original = sides
+    poll_until_linked(one, original)
+    with contextlib.closing(Side("b")) as copy:
+        with monkeypatch.context() as patch:
+            patch.setattr(tls_links, "_set_options", lambda connection: connection.bind(("127.0.0.9", 0)))
+            copy.links.set_peers({"a": one.address})
+            copy.links.tick()
+        refusals: list[str] = []
+        monkeypatch.setattr(copy.recorder, "link_down", refusals.append)
+        for _ in range(POLLS):
+            if refusals:
+                break
+            for side in (one, copy):
+                side.poller.poll(0.001)
+        assert refusals == ["a"]
+        assert one.links.certificates()["b"] == original.identity.certificate_der
 
 
 def test_silent_connections_do_not_keep_a_member_out(sides: tuple[Side, Side]) -> None:

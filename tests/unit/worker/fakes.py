@@ -178,6 +178,7 @@ class FakeLeader(DispatcherServicer):
         self.asked = asyncio.Event()
         self.leads = True
         self.leader_address = ""
+        self.original_address = ""  # set: the caller is a copy
         self.term = 1
         self.full: list[Assignment] = []
         self.messages: asyncio.Queue[SessionMessage | None] = asyncio.Queue()
@@ -210,6 +211,9 @@ class FakeLeader(DispatcherServicer):
 
     async def Session(self, request: SessionRequest, context: Any) -> AsyncIterator[SessionMessage]:  # noqa: N802
         await self._refuse_unless_leading(context)
+        if self.original_address:
+            trailing = (("original-address", self.original_address),)
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, "a copy", trailing)
         if self.mute:
             self.asked.set()
             await asyncio.Event().wait()

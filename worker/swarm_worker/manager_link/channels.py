@@ -103,9 +103,14 @@ def reason_of(error: grpc.aio.AioRpcError) -> str:
 
 def leader_named_by(error: grpc.aio.AioRpcError) -> str:
     """The leader's address, if the manager that refused a call has named it; else empty."""
+    return trailer(error, LEADER_ADDRESS)
+
+
+def trailer(error: grpc.aio.AioRpcError, key: str) -> str:
+    """Return a value of a failed call's trailing metadata; empty if it has none."""
     trailers = grpc.aio.Metadata(*(error.trailing_metadata() or ()))  # type: ignore[arg-type]  # of pairs, indeed
-    leader = trailers.get(LEADER_ADDRESS) or ""
-    return leader if isinstance(leader, str) else leader.decode()
+    value = trailers.get(key) or ""
+    return value if isinstance(value, str) else value.decode()
 
 
 def session_error(error: grpc.aio.AioRpcError, address: str) -> SessionError:

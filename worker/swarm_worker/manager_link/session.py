@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import grpc
 import structlog
+from swarm_api._machine_copies import ORIGINAL_ADDRESS
 from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.floating_pb2 import FloatingReport
@@ -36,6 +37,7 @@ from swarm_worker.manager_link.channels import (
     ChannelPool,
     closed_calls_as_session_errors,
     session_error,
+    trailer,
 )
 from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.heartbeats import Heartbeats
@@ -138,12 +140,13 @@ class Session:
         self.is_shutting_down = False  # the machine; the leader learns it with the next reports
         self.leader = ""
         self.last_error = ""
+        self.original_address = ""  # set when the leader has found this machine to be a copy
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Work until cancelled, or until this machine turns out to be a copy."""
         await self._agent.described.wait()
         clock, backoff_s, max_backoff_s = asyncio.get_running_loop().time, MIN_BACKOFF_S, MAX_STARTUP_BACKOFF_S
-        while True:
+        while not self.original_address:
             if self._renew.is_set():  # a channel keeps the certificate that it was opened with
                 self._renew.clear()
                 await self._pool.close()
@@ -202,6 +205,7 @@ class Session:
             with closed_calls_as_session_errors(address):
                 first = await self._first_message(call, address)
         except grpc.aio.AioRpcError as error:
+            self.original_address = self.original_address or trailer(error, ORIGINAL_ADDRESS)
             refused = session_error(error, address)
             if isinstance(refused, NotLeaderError):
                 self._named_leader = refused.leader

@@ -36,6 +36,7 @@ from swarm_worker.node import join, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine
 from swarm_worker.node.identity import NodeIdentity
+from swarm_worker.node.machine_copy import MachineCopy, can_ask_original, original_answers
 from swarm_worker.node.quorum_check import refuse_if_quorum
 from swarm_worker.node.services import EngineFactory, NodeServices
 from swarm_worker.node.storage import NodeStore
@@ -64,6 +65,7 @@ class NodeLifecycle:
         self._running: asyncio.Task[None] | None = None
         self._damage = ""  # why the identity on disk cannot be used
         self._waiting: NodeIdentity | None = None  # until this machine has its address
+        self._copy: MachineCopy | None = None  # runs in place of the services
 
     def start(self, *, may_wait: bool = False, is_redirected: bool = False) -> None:
         """Run the node's services, if this machine is a node. `status` tells what is wrong with its identity.
@@ -74,13 +76,16 @@ class NodeLifecycle:
         self._damage = ""
         try:
             identity = NodeIdentity.load(self._store)
+            original_address = self._store.load_original_address()
         except StateError as error:
             self._damage = str(error)
             log.error("this node cannot work", reason=self._damage)  # noqa: TRY400 - no traceback for people
             return
         if identity is None:
             log.info("not part of a cluster: waiting for 'swarm-cli init' or 'swarm-cli join'")
-        elif may_wait and not has_its_address(identity.node) and not self._may_have_tasks_to_stop():
+        elif original_address:
+            self._start_copy(identity, original_address)
+        elif may_wait and self._must_wait(identity.node):
             self._waiting = identity
             log.warning("waiting for this machine to have its address", address=identity.node.advertise_address)
         else:
@@ -89,7 +94,7 @@ class NodeLifecycle:
 
     async def stop(self) -> None:
         """Stop the services and the manager. Containers keep running."""
-        self._waiting = None
+        self._waiting = self._copy = None
         task, services, self._running, self.services = self._running, self.services, None, None
         if services:
             await services.stop_manager()
@@ -102,6 +107,8 @@ class NodeLifecycle:
         """What this machine is and does at the moment."""
         if self.services is not None:
             return _status_of(self.services)
+        if self._copy is not None:
+            return _status_without_services(self._copy.identity, self._copy.explanation)
         return _status_while_waiting(self._waiting) if self._waiting else StatusResponse(last_error=self._damage)
 
     # ----------------------------------------------------------------------------------------- becoming a node
@@ -205,6 +212,11 @@ class NodeLifecycle:
         identity = NodeIdentity.load(self._store)
         if identity is None:
             raise NodeStateError("This machine is not part of a cluster: 'swarm-cli join' makes it a node.")
+        if self.services is None and await original_answers(self._config, identity):
+            raise NodeStateError(
+                f"This machine is a copy of the manager at {identity.node.advertise_address}, which still answers: "
+                "switch that machine off first, or run 'swarm-cli leave' here."
+            )
         prepared = await rejoin.prepare(identity, request)
         is_redirected = False
         await self.stop()
@@ -213,6 +225,7 @@ class NodeLifecycle:
                 failure = "No certificate could be made"
                 await manager_command.run(self._config, "reissue", request, RejoinResponse, failure)
             await asyncio.to_thread(prepared.save, self._store)
+            self._store.unmark_as_copy()
             is_redirected = bool(request.remote_addresses) and not request.from_own_data
         finally:
             self.start(is_redirected=is_redirected)
@@ -233,6 +246,7 @@ class NodeLifecycle:
             try:
                 failure = "The cluster could not be recovered"
                 made = await manager_command.run(self._config, "recover", request, RecoverResponse, failure)
+                self._store.unmark_as_copy()
             finally:
                 self.start()
             await self._unlock(request.unlock_key)
@@ -249,6 +263,10 @@ class NodeLifecycle:
     async def leave(self, *, force: bool) -> None:
         """Stop this node's containers and manager, remove its identity."""
         async with self._changing:
+            await self._notice_original()
+            if self._copy is not None:
+                await self._leave_as_copy(self._copy)
+                return
             self._stop_waiting()
             services = self.services
             if services is None:
@@ -282,14 +300,48 @@ class NodeLifecycle:
         await asyncio.to_thread(self._store.forget_everything)
         self._damage = ""
 
+    # ------------------------------------------------------------------------------------------------- a copy
+
+    async def _notice_original(self) -> None:
+        """Become a copy if the node has turned out to be alive on another machine; see machine_copy.py."""
+        if self.services and self.services.session.original_address:
+            await self._become_copy(self.services.identity, self.services.session.original_address)
+        elif (waiting := self._waiting) and await original_answers(self._config, waiting):
+            await self._become_copy(waiting, split_address(waiting.node.advertise_address)[0])
+
+    async def _become_copy(self, identity: NodeIdentity, original_address: str) -> None:
+        await self.stop()
+        try:
+            await asyncio.to_thread(self._store.mark_as_copy, original_address)
+        except OSError as error:
+            log.warning("this machine cannot remember that it is a copy", reason=str(error))
+        self._start_copy(identity, original_address)
+        await Proxy(self._config, AssignmentSet(), lambda _: None).leave()
+
+    def _start_copy(self, identity: NodeIdentity, original_address: str) -> None:
+        self._copy = MachineCopy(identity, original_address)
+        log.error("this node cannot work", reason=self._copy.explanation)
+        runtime, _ = self._engine(self._config, identity.node)
+        self._running = asyncio.get_running_loop().create_task(self._copy.run(runtime))
+
+    async def _leave_as_copy(self, copy: MachineCopy) -> None:
+        """Clear this machine only: the node and its place in Raft are the original's."""
+        await self.stop()
+        services = NodeServices(self._config, self._store, copy.identity, self._engine)
+        if not await services.leave_locally(DRAIN_S):
+            log.warning("left with containers that could not be removed")
+        await self._forget(force=True)
+        await copy.report_leaving()
+
     # -------------------------------------------------------------------------------------------- its address
 
     async def follow_address(self) -> None:
-        """Move this node to the address its machine has, until cancelled; see address_watch.py."""
+        """Move this node to the address its machine has, unless it is a copy, until cancelled; see address_watch.py."""
         watch = AddressWatch(asyncio.get_running_loop().time)
         while True:
             async with self._changing:
                 try:
+                    await self._notice_original()
                     await self._check_address(watch)
                 except (WorkerError, OSError) as error:
                     log.warning("this node cannot move to another address", reason=str(error))
@@ -321,6 +373,11 @@ class NodeLifecycle:
             )
         await self._rejoin(RejoinRequest(advertise_address=address, remote_addresses=managers))
         log.warning("this machine's address changed", old=node.advertise_address, new=address)
+
+    def _must_wait(self, node: NodeFile) -> bool:
+        """Return whether the node lacks its address, or must first ask who answers at its forwarded one."""
+        is_in_doubt = not has_its_address(node) or can_ask_original(self._config, node)
+        return is_in_doubt and not self._may_have_tasks_to_stop()
 
     def _may_have_tasks_to_stop(self) -> bool:
         """Say whether a task that stops on a disconnect may run. Heartbeats are confirmed only for such tasks."""
@@ -389,15 +446,22 @@ def _status_of(services: NodeServices) -> StatusResponse:
 
 def _status_while_waiting(identity: NodeIdentity) -> StatusResponse:
     """The status of a node that waits for its machine to have its address."""
+    here = split_address(identity.node.advertise_address)[0]
+    return _status_without_services(
+        identity,
+        f"This machine does not have its address {here}: the node waits for it a little, then looks for its "
+        "managers from the address that there is.",
+    )
+
+
+def _status_without_services(identity: NodeIdentity, reason: str) -> StatusResponse:
     node = identity.node
-    here = split_address(node.advertise_address)[0]
     return StatusResponse(
         node_id=node.node_id,
         cluster_id=node.cluster_id,
         role=_role(node),
         managers=node.managers,
-        last_error=f"This machine does not have its address {here}: the node waits for it a little, then looks for its "
-        "managers from the address that there is.",
+        last_error=reason,
         certificate_ends=_timestamp(identity.certificate_ends),
     )
 

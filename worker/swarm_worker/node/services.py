@@ -416,6 +416,14 @@ class NodeServices:
             if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or self.manager_is_locked:
                 raise ManagerError(error.details() or error.code().name) from error
 
+    async def leave_locally(self, timeout_s: float) -> bool:
+        """Do `leave_tasks` in place of `run`, so without a manager or a session."""
+        async with asyncio.TaskGroup() as group:
+            agent = group.create_task(self.agent.run(), name="agent")
+            drained = await self.leave_tasks(timeout_s)
+            agent.cancel()
+        return drained
+
     async def leave_tasks(self, timeout_s: float) -> bool:
         """Stop and remove all tasks, report that to the leader, and remove the networks; False: some tasks are left."""
         self._log_keeper.close()  # the kept logs go with the node

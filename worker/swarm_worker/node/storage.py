@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+from swarm_api.files.atomic_file import write_private
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
 from swarm_api.security.identity import NodeCredentials
@@ -16,6 +17,7 @@ class NodeStore:
     def __init__(self, state_dir: Path) -> None:
         self._paths = NodePaths(state_dir)
         self.node_dir = self._paths.node_dir
+        self._copy_mark = self.node_dir / "copy-of"
 
     def load_node(self) -> NodeFile | None:
         """Who this node is; None when the machine is not a node. StateError when the file is damaged."""
@@ -28,6 +30,23 @@ class NodeStore:
         """Replace node.json."""
         node.save(self.node_dir)
 
+    def load_original_address(self) -> str:
+        """Return the address of the machine of which this one is a copy; empty if it is no copy."""
+        try:
+            return self._copy_mark.read_text(errors="replace")
+        except FileNotFoundError:
+            return ""
+        except OSError as error:
+            raise StateError(f"{self._copy_mark} cannot be read ({error.strerror}): check the disk.") from error
+
+    def mark_as_copy(self, original_address: str) -> None:
+        """Remember that this machine is a copy of the one at this address."""
+        write_private(self._copy_mark, original_address.encode())
+
+    def unmark_as_copy(self) -> None:
+        """Let this machine be its node again."""
+        self._copy_mark.unlink(missing_ok=True)
+
     def refuse_manager_data(self) -> None:
         """Raise StateError when a manager's data are here, though this machine is not a node."""
         if error := self._paths.manager_data_error():
@@ -38,6 +57,7 @@ class NodeStore:
         try:
             self._paths.remove_leftovers()
             shutil.rmtree(self._paths.kept_logs_dir, ignore_errors=True)  # they are another cluster's
+            self.unmark_as_copy()
             credentials.save(self.node_dir)
             node.save(self.node_dir)  # last: this file alone makes it a node
         except OSError as error:

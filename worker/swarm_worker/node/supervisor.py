@@ -73,6 +73,10 @@ class Supervisor:
             await asyncio.sleep(backoff_s)
             backoff_s = min(backoff_s * 2, BACKOFF_S[1])
 
+    def is_running(self) -> bool:
+        """Return whether the manager runs, also if an earlier daemon started it."""
+        return self._find() is not None
+
     def last_words(self) -> str:
         """The last line of the manager's log."""
         try:

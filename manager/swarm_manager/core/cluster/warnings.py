@@ -16,6 +16,7 @@ from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
+from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
@@ -129,6 +130,7 @@ def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks
         texts = [
             ("certificate", _about_certificate(view, node, now_ns)),
             ("machine_changed", _about_claims(node)),
+            ("machine_copied", about_copy(node, now_ns)),
             ("clock", _about_clock(clocks.nodes_ahead_s.get(node.id, 0.0))),
             ("encryption", encryption_error(node) if encrypts else ""),
             *(("network", text) for text in node.description.network_problems if is_ready),

@@ -39,3 +39,12 @@ class Links(Protocol):
 
     def close(self) -> None:
         """Stop listening and close every link."""
+
+
+def may_replace(old_host: str, new_host: str, *, is_dialled: bool) -> bool:
+    """Return whether a new link to a member may take the place of one that is up.
+
+    A caller from another host may be a copy of the member's machine, and two disks must not share one vote.  A member
+    that has only moved gets its link when the old one has fallen silent.
+    """
+    return is_dialled or new_host == old_host

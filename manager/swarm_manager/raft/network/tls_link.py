@@ -63,6 +63,7 @@ class TlsLink:
         self.generation = 0
         self.ends_at = float("inf")
         self.peer: str | None = None
+        self.host = ""  # the IP address of the other side, once the link is up
         self.certificate_der = b""  # the peer's
         self.state = "connecting"
         self.began_at = self.received_at = self.sent_at = now
@@ -143,6 +144,7 @@ class TlsLink:
         if not self._identity.admits(peer, self.certificate_der):
             self.close(NOT_ADMITTED)
             return False
+        self.host = self._socket.getpeername()[0].removeprefix("::ffff:")
         self.state, self.peer = "up", peer
         self.dialled = peer if self.dialled is not None else None
         self.ends_at = ssl.cert_time_to_seconds(str((certificate or {})["notAfter"]))

@@ -5,7 +5,8 @@ how a manager returns whose address the others do not know.  When both dialled, 
 of two from the same side the newer one.  Seeds are addresses where a member may be found: they are dialled while a peer
 is missing, so that managers whose addresses have all changed find each other.
 
-Each side pings twice a second, and closes a link that is silent for `DEAD_S`.
+Each side pings twice a second, and closes a link that is silent for `DEAD_S`.  Until then, no caller from another
+host takes its place (`may_replace`).
 
 A link has the certificates that were valid when it began.  When ours is renewed, each link is replaced: one side
 dials again, the new link takes over at once, and the old one is read until it must be empty.  So no frame is lost, and
@@ -21,7 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarm_manager.raft.config import split_address
-from swarm_manager.raft.network.links import LinkHandler
+from swarm_manager.raft.network.links import LinkHandler, may_replace
 from swarm_manager.raft.network.poller import READ, Poller
 from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.network.tls_link import ANY_MEMBER, NOT_ADMITTED, TlsLink
@@ -263,6 +264,8 @@ class TlsLinks:
 
     def _gives_way(self, old: TlsLink, new: TlsLink, peer: str) -> bool:
         """Of two links that came up together, both sides must keep the same one; later the newer one wins."""
+        if not may_replace(old.host, new.host, is_dialled=new.dialled is not None):
+            return False
         together = self._now() - old.began_at < STABLE_S
         return not (together and self._by_greater(old, peer) and not self._by_greater(new, peer))
 
