@@ -365,6 +365,7 @@ class StatusResponse(_message.Message):
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     LOCKED_FIELD_NUMBER: _builtins.int
     CERTIFICATE_ENDS_FIELD_NUMBER: _builtins.int
+    IS_COPY_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """empty: not part of a cluster"""
     cluster_id: _builtins.str
@@ -379,6 +380,8 @@ class StatusResponse(_message.Message):
     last_error: _builtins.str
     locked: _builtins.bool
     """the manager here waits for the unlock key"""
+    is_copy: _builtins.bool
+    """the node runs on another machine, so leaving costs the cluster nothing"""
     @_builtins.property
     def managers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -398,12 +401,15 @@ class StatusResponse(_message.Message):
         last_error: _builtins.str = ...,
         locked: _builtins.bool = ...,
         certificate_ends: _timestamp_pb2.Timestamp | None = ...,
+        is_copy: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_ends", b"certificate_ends"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "certificate_ends", b"certificate_ends", "is_copy", b"is_copy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_ends", b"certificate_ends", "cluster_id", b"cluster_id", "connected", b"connected", "engine_error", b"engine_error", "last_error", b"last_error", "leader_address", b"leader_address", "locked", b"locked", "manager_state", b"manager_state", "managers", b"managers", "node_id", b"node_id", "role", b"role", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "certificate_ends", b"certificate_ends", "cluster_id", b"cluster_id", "connected", b"connected", "engine_error", b"engine_error", "is_copy", b"is_copy", "last_error", b"last_error", "leader_address", b"leader_address", "locked", b"locked", "manager_state", b"manager_state", "managers", b"managers", "node_id", b"node_id", "role", b"role", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_copy: _TypeAlias = _typing.Literal["is_copy"]  # noqa: Y015
+    _WhichOneofArgType__is_copy: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_copy) -> _WhichOneofReturnType__is_copy | None: ...
 
 Global___StatusResponse: _TypeAlias = StatusResponse  # noqa: Y015
 

@@ -1,4 +1,4 @@
-"""A copy of the leader's machine beside its original, on the clients' host, which no partition cuts off."""
+"""A copy of the leader's machine next to its original, on the clients' host, which no partition cuts off."""
 
 import shutil
 import signal

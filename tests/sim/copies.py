@@ -1,4 +1,4 @@
-"""A snapshot of a member boots beside its original, and runs Raft until its daemon learns that it is a copy.
+"""A snapshot of a member boots next to its original, and runs Raft until its daemon learns that it is a copy.
 
 A daemon that reaches the original starts no manager at all. This is the other case, in which only the links protect
 Raft. The original has its links meanwhile: one that is cut off counts as dead, and a snapshot may then replace it.
@@ -26,7 +26,7 @@ def take_snapshot(world: World) -> SimMember:
     return copy
 
 
-def run_beside_original(world: World, copy: SimMember) -> None:
+def run_alongside_original(world: World, copy: SimMember) -> None:
     """Run the copy while clients write and read, and while members stall, so that there are elections."""
     world.heal()
     world.converge()

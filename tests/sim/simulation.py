@@ -5,7 +5,7 @@ import traceback
 from collections import Counter
 from dataclasses import dataclass, replace
 
-from tests.sim.copies import run_beside_original, take_snapshot
+from tests.sim.copies import run_alongside_original, take_snapshot
 from tests.sim.faults import churn, draw_weather, strike
 from tests.sim.log_workload import LogWorkload
 from tests.sim.oracle import Violation
@@ -86,7 +86,7 @@ def _play_with_copies(world: World, steps: int) -> None:
     for _ in range(2):
         copy = take_snapshot(world)
         _play(world, steps // 4)
-        run_beside_original(world, copy)
+        run_alongside_original(world, copy)
     _play(world, steps // 4)
 
 

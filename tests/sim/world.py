@@ -45,7 +45,7 @@ class Sabotage:
     churn: float = 1.0  # how often members change, as above
     disk_faults: float = 1.0  # how often disks fill up or fail, as above
     dies_after_voting: float = 0.0  # probability that a member is killed right after it voted for another
-    copies: bool = False  # snapshots of members boot beside them
+    copies: bool = False  # snapshots of members boot next to them
     newer_link_wins: bool = False
 
 

@@ -278,9 +278,10 @@ def leave(force: bool, ignore_budget: bool, yes: bool) -> None:
 def _ask_to_leave(session: Session, daemon: Daemon, *, is_manager: bool, yes: bool) -> None:
     """Ask for confirmation if tasks will stop, or if the quorum will suffer."""
     costs = []
-    if tasks := daemon.status().tasks:
+    status = daemon.status()
+    if tasks := status.tasks:
         costs.append(f"This node has {tasks} task{'s' if tasks > 1 else ''}, which will stop.")
-    if is_manager:
+    if is_manager and not status.is_copy:
         from swarm_api.client.errors import ClientError
         from swarm_api.spec.quorum_warning import cost_of_demotion
 

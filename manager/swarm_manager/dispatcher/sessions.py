@@ -20,7 +20,7 @@ Theory of operation
     Its times come from `_steady_s`: their order counts.
 
     Two daemons can run with one identity, after a disk was cloned.  The one that has the session keeps it, and the
-    newcomer is told to try again until one of two things is known.  Either the session ends or stays silent: then the
+    newcomer has to try again until one of two things is known.  Either the session ends or stays silent: then the
     newcomer is the node, restarted or replaced.  Or two more heartbeats arrive.  A daemon sends a heartbeat only after
     the answer to the last one, so the second was sent while the newcomer ran, and the newcomer is a copy.
 """

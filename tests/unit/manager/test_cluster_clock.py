@@ -28,6 +28,7 @@ WALL_TIMES = {
     "CaRotation.started_at",
     "LimitedToken.created_at",
     "LimitedToken.ends_at",
+    "MachineCopy.seen_at",
     "Node.certificate_ends",
     "Restoration.taken_at",
     "ScheduledRun.scheduled_at",

@@ -30,6 +30,7 @@ async def test_a_copy_stays_one_without_its_original_until_it_rejoins(tmp_path: 
     cluster.leader.original_address = ""
     async with watched(tmp_path) as this:
         assert this.node.services is None
+        assert this.node.status().is_copy
         assert "copy of the node at 10.0.0.4" in this.node.status().last_error
         await this.control.Rejoin(RejoinRequest(advertise_address=HERE), timeout=20)
         await until(lambda: this.node.status().connected)

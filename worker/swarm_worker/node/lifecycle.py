@@ -108,7 +108,9 @@ class NodeLifecycle:
         if self.services is not None:
             return _status_of(self.services)
         if self._copy is not None:
-            return _status_without_services(self._copy.identity, self._copy.explanation)
+            status = _status_without_services(self._copy.identity, self._copy.explanation)
+            status.is_copy = True
+            return status
         return _status_while_waiting(self._waiting) if self._waiting else StatusResponse(last_error=self._damage)
 
     # ----------------------------------------------------------------------------------------- becoming a node
