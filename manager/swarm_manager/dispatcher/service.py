@@ -38,15 +38,15 @@ from swarm_api.types_pb2 import NODE_STATE_READY, PreviewLeaveRequest, PreviewLe
 
 from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
-from swarm_manager.core.cluster.heartbeats import down_after_ns, period_ns, until_next_ns
-from swarm_manager.core.cluster.machine_copies import with_copy
+from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
+from swarm_manager.core.cluster.machine_copies import silence_before_takeover_s, with_copy
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.impact import cost_of_leaving
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
+from swarm_manager.core.state.times import ns, seconds_ns
 from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
@@ -105,7 +105,8 @@ class DispatcherRpcs:
         with contextlib.ExitStack() as closing:
             with self._sessions.admitting(node_id):
                 node = await self._admit(node_id, request)
-                self._sessions.refuse_newcomer(node, request, down_after_ns(self._store.snapshot) / SECOND_NS)
+                silence_s = silence_before_takeover_s(self._store.snapshot, node, request.address)
+                self._sessions.refuse_newcomer(node, request, silence_s)
                 session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
                 closing.callback(self._sessions.close, session)
                 await self._reports.register(node_id, request.description, request.address)

@@ -181,7 +181,7 @@ class Sessions:
             if not is_refused:
                 liveness.heard(node_id, self._attentive_s())
 
-    def refuse_newcomer(self, node: Node, request: SessionRequest, down_after_s: float) -> None:
+    def refuse_newcomer(self, node: Node, request: SessionRequest, silence_s: float) -> None:
         """Raise CopyError if another daemon of the node is alive, and UnavailableError while one may be."""
         session = self._sessions.get(node.id)
         if session is None:
@@ -190,7 +190,7 @@ class Sessions:
             if has_moved and is_awaited and not node.manager_address:  # a manager has asked its original itself
                 raise _undecided(node)
             return
-        if session.boot_id == request.boot_id or self._attentive_s() - session.heard_at > down_after_s:
+        if session.boot_id == request.boot_id or self._attentive_s() - session.heard_at > silence_s:
             return
         if len(session.newcomers) > _MAX_NEWCOMERS:
             session.newcomers.clear()

@@ -6,8 +6,12 @@ import pytest
 from swarm_api.defaults import MAX_LAG_S
 from swarm_api.dispatcher_pb2 import SessionRequest
 from swarm_api.objects_pb2 import Node, NodeStatus
+from swarm_manager.core.cluster.machine_copies import silence_before_takeover_s
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import CopyError, Sessions
 from swarm_manager.errors import BadRequestError, NotFoundError, NotLeaderError, RefusedError, UnavailableError
+
+from tests.unit.core.simulated import SimulatedCluster
 
 
 class Clock:
@@ -127,7 +131,7 @@ def test_the_same_daemon_reopens_its_session(sessions: Sessions) -> None:
 
 def knock(sessions: Sessions, boot_id: int, address: str = "10.0.0.1") -> None:
     node = Node(id="n1", status=NodeStatus(address="10.0.0.1"))
-    sessions.refuse_newcomer(node, SessionRequest(boot_id=boot_id, address=address), down_after_s=3)
+    sessions.refuse_newcomer(node, SessionRequest(boot_id=boot_id, address=address), silence_s=3)
 
 
 def test_a_newcomer_is_a_copy_only_after_two_more_heartbeats(sessions: Sessions) -> None:
@@ -147,6 +151,16 @@ def test_a_newcomer_replaces_a_daemon_that_is_silent(sessions: Sessions, clock: 
     sessions.open("n1", 1)
     clock.now += 4
     knock(sessions, 2)
+
+
+@pytest.mark.parametrize(("address", "silence_s"), [("10.0.0.1", 3), ("10.0.0.9", 60)])
+def test_a_rebooted_node_does_not_wait_until_it_is_down(address, silence_s):
+    cluster = SimulatedCluster("n1")
+    patient = copy_of(cluster.snapshot.cluster)
+    patient.spec.node_down_after.seconds = 60
+    cluster.put(patient)
+    node = Node(status=NodeStatus(address="10.0.0.1"))
+    assert silence_before_takeover_s(cluster.snapshot, node, address) == silence_s
 
 
 def test_a_newcomer_replaces_a_daemon_that_has_ended_at_once(sessions: Sessions) -> None:

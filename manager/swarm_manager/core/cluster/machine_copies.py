@@ -4,11 +4,13 @@ from swarm_api._machine_copies import REPORT_PERIOD_S
 from swarm_api.objects_pb2 import Node
 from swarm_api.releases import Release, cluster_version
 
+from swarm_manager.core.cluster.heartbeats import down_after_ns, period_ns
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
 
 _SWITCHED_OFF_AFTER_S = 3 * REPORT_PERIOD_S
+_MISSED_HEARTBEATS = 3
 
 
 def with_copy(view: View, node_id: str, address: str, now_ns: int) -> Node | None:
@@ -33,3 +35,14 @@ def about_copy(node: Node, now_ns: int) -> str:
         f"The machine at {copy.address} is a copy of this node at {node.status.address}, and runs no tasks: "
         "switch the copy off, or run 'swarm-cli leave' on it."
     )
+
+
+def silence_before_takeover_s(view: View, node: Node, address: str) -> float:
+    """Return how long the node's session must be silent before another daemon at this address may take it.
+
+    At the node's own address that is a reboot, which must not wait until the node is down and its tasks have moved.
+    """
+    silence_ns = down_after_ns(view)
+    if address in ("", node.status.address):
+        silence_ns = min(silence_ns, _MISSED_HEARTBEATS * period_ns(view))
+    return silence_ns / SECOND_NS
