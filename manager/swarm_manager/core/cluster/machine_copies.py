@@ -29,7 +29,8 @@ def with_copy(view: View, node_id: str, address: str, now_ns: int) -> Node | Non
 def about_copy(node: Node, now_ns: int) -> str:
     """Return the warning about a copy that is switched on; empty if there is none."""
     copy = node.machine_copy
-    if not copy.address or now_ns - ns(copy.seen_at) > seconds_ns(_SWITCHED_OFF_AFTER_S):
+    has_become_node = copy.address == node.status.address
+    if not copy.address or has_become_node or now_ns - ns(copy.seen_at) > seconds_ns(_SWITCHED_OFF_AFTER_S):
         return ""
     return (
         f"The machine at {copy.address} is a copy of this node at {node.status.address}, and runs no tasks: "
