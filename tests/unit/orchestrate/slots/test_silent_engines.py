@@ -171,3 +171,14 @@ def test_what_was_placed_there_before_the_hang_was_noticed_starts_elsewhere():
     serves_for(cluster, 40)
     assert serving(cluster) == [("n2", "app:2")]
     assert serving(cluster, "once") == [("n2", "app:1")]
+
+
+def test_a_drain_also_moves_a_task_that_is_never_restarted():
+    spec = spec_of()
+    spec.task.restart.condition = spec.task.restart.CONDITION_NONE
+    cluster = hung(spec)
+    serves_for(cluster, 30)
+    assert serving(cluster) == [("n1", "app:1")]
+    cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    serves_for(cluster, 10)
+    assert serving(cluster) == [("n2", "app:1")]

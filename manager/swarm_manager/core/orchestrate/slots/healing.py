@@ -219,6 +219,7 @@ def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
     """Replace tasks on nodes that are down or removed. One that may run on gets a stand-in (see `outages`)."""
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
     is_evicted = any(_leaves_with_partner(reconciler.txn, task) for task in lost)  # a move is no restart
+    is_evicted |= any(_is_drained_without_engine(reconciler.txn, task) for task in lost)
     if lost and not is_evicted and reconciler.restart_of(lost[-1]).condition == RestartPolicy.CONDITION_NONE:
         for task in lost:  # never started again, so it stays as it is while its node may return
             if task.node_id not in reconciler.txn.nodes and not stops_on_disconnect(task.spec):
@@ -230,6 +231,10 @@ def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
             _bridge_update(reconciler, slot, lost[0])
     elif len(slot.wanted()) == 1:
         add_stand_in(reconciler, slot, lost[0], is_outdated)
+
+
+def _is_drained_without_engine(view: View, task: Task) -> bool:
+    return serves_without_engine(view, task) and view.nodes[task.node_id].spec.availability == NODE_AVAILABILITY_DRAIN
 
 
 def _release_volumes(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
