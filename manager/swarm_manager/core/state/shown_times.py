@@ -20,6 +20,7 @@ CLUSTER_TIMES = frozenset(
         "Cluster.services_of_0_3_until",
         "Cluster.services_of_0_4_until",
         "ClusterRow.stale_since",
+        "EngineSilence.since",
         "FollowAttempt.ended_at",
         "FollowAttempt.started_at",
         "FollowFault.since",
