@@ -93,8 +93,6 @@ class FolderHost(Host):
 
     def _answer(self, call: effects.Effect) -> events.Event:
         match call:
-            case effects.Inspect(task_id, container_id):
-                return events.StepDone(task_id, events.Step.INSPECT, self.processes[container_id].container)
             case effects.Reconfigure(task, container_id):
                 return events.StepDone(task.id, events.Step.RECONFIGURE, self.processes[container_id].container)
         return super()._answer(call)

@@ -195,6 +195,10 @@ class Host:
                     written = events.AnonymousVolume(name, "/data", has_data=True)
                     process.container = replace(process.container, anonymous_volumes=(written,))
                 return events.StepDone(task_id, Step.START, process.container)
+            case effects.Inspect(task_id, container_id):
+                if container_id not in self.processes:
+                    return events.StepRefused(task_id, Step.INSPECT, "no such container")
+                return events.StepDone(task_id, Step.INSPECT, self.processes[container_id].container)
             case effects.PutFiles(task):
                 return events.FilesPut(task.id, ())
             case effects.Signal(task_id, container_id):

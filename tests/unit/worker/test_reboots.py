@@ -3,8 +3,8 @@
 import pytest
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarm_worker.core import events
-from swarm_worker.core.effects import Start
-from swarm_worker.core.events import Phase
+from swarm_worker.core.effects import Inspect, Start
+from swarm_worker.core.events import Phase, Step
 
 from tests.unit.worker.story import Story, container, make_task
 
@@ -30,8 +30,22 @@ def test_a_roll_call_is_answered_only_when_the_engine_shows_the_container_runnin
     task.roll_call_ns = 7
     story.assigned(task)
     assert not any(status.roll_call_ns for status in story.reports)
-    story.happens(events.EngineUp((container(phase),)))
+    story.happens(events.EngineUp((container(Phase.RUNNING),)))
+    story.done(Step.INSPECT, container(phase))
     assert story.last.roll_call_ns == answer
+
+
+def test_a_roll_call_gets_no_answer_from_an_engine_that_hangs() -> None:
+    story = Story().brought_up(make_task())
+    asked = make_task()
+    asked.roll_call_ns = 7
+    assert story.assigned(asked) == [Inspect("t1", "c1")]
+    story.happens(events.StepDeferred("t1", Step.INSPECT, "Docker does not answer."))
+    story.happens(events.EngineDown("Docker does not answer."))
+    assert story.last.roll_call_ns == 0
+    assert story.happens(events.EngineUp((container(Phase.RUNNING),))) == [Inspect("t1", "c1")]
+    story.done(Step.INSPECT, container(Phase.RUNNING))
+    assert story.last.roll_call_ns == 7
 
 
 def test_a_prepared_container_does_not_start_before_a_manager_answers() -> None:

@@ -215,6 +215,8 @@ class Machine:
         record.current_step = None
         if event.step is Step.REMOVE:
             record.container, record.half_made = None, False
+        elif event.step is Step.INSPECT and not is_standalone(record.task):
+            _answer_roll_call(record, event.container)
         elif event.container:
             if is_standalone(record.task):
                 standalone.take_answer(record, event.step, event.container)
@@ -460,6 +462,15 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
         record.note_volumes(container.anonymous_volumes, container.written_binds)
         if known is not None and known.paused != container.paused:
             record.report()
+
+
+def _answer_roll_call(record: TaskRecord, inspected: Container | None) -> None:
+    if inspected is None or inspected.phase is not Phase.RUNNING:
+        record.awaits_listing = True  # only an event or a listing says why it has ended
+        record.pending_effects.append(Resync())
+    elif record.running:
+        record.roll_call_ns = record.open_roll_call_ns
+        record.report()
 
 
 def _newer(known: Container | None, answer: Container) -> Container:

@@ -124,7 +124,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
         _start(record, record.container, context)
     else:
         _record_health(record, record.container)
-        _answer_roll_call(record)
+        _inspect_for_roll_call(record, record.container)
         _follow_folder_orders(record, context)
 
 
@@ -262,11 +262,13 @@ def _record_unready(record: TaskRecord, reason: str) -> None:
         record.advance(state, "not ready", f"not ready: {reason}", unready=True)
 
 
-def _answer_roll_call(record: TaskRecord) -> None:
-    """Confirm that the container still runs: the manager holds back tasks that depend on it."""
-    if record.roll_call_ns != record.task.roll_call_ns:
-        record.roll_call_ns = record.task.roll_call_ns
-        record.report()
+def _inspect_for_roll_call(record: TaskRecord, container: Container) -> None:
+    """Ask the engine whether the container still runs. One that hangs sends no events, so the record proves nothing."""
+    is_asked = record.roll_call_ns != record.task.roll_call_ns
+    if is_asked and not (record.ended or record.awaits_listing):
+        record.current_step = Step.INSPECT
+        record.open_roll_call_ns = record.task.roll_call_ns
+        record.pending_effects.append(Inspect(record.task.id, container.id))
 
 
 def _awaits_post_start(record: TaskRecord) -> bool:

@@ -90,6 +90,7 @@ class TaskRecord:
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
+    open_roll_call_ns: int = 0  # the one for which the engine was asked last
     image_port: ImagePort = field(default_factory=ImagePort)
     sockets: Sockets | None = None  # None: they were not looked at yet
     timer: int = 0  # number of the latest one

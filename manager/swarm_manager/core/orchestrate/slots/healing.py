@@ -27,7 +27,12 @@ from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, S
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.orchestrate.slots.slot_release import kept_revision
-from swarm_manager.core.orchestrate.slots.turns import can_take_over, claim_for_start, withdraw_outdated_successor
+from swarm_manager.core.orchestrate.slots.turns import (
+    can_take_over,
+    claim_for_start,
+    engine_can_stop,
+    withdraw_outdated_successor,
+)
 from swarm_manager.core.orchestrate.specs.spec_changes import monitor_ns
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.schedule.network_faults import should_move
@@ -192,7 +197,8 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
         # Anyone who empties a node has agreed that what fits nowhere else goes down.
         is_stranded = bool(successor.status.waiting_for) and _is_evicted(txn, rules, old)
         must_stop = is_stranded and order_of_moving(reconciler) == UpdateConfig.ORDER_STOP_FIRST
-        if must_stop or (is_move and can_take_over(txn, successor, old)):
+        is_due = is_move and not must_stop and can_take_over(txn, successor, old)
+        if must_stop or (is_due and engine_can_stop(reconciler, slot, successor, old)):
             reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
 
 

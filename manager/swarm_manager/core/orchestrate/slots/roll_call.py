@@ -6,8 +6,8 @@ Theory of operation
     what took one machine may have taken others.
 
     The leader then writes that time into the task (`Task.roll_call_ns`).  The worker repeats it in the task's status
-    if the container runs.  Otherwise the task ends or its node goes down, so there is no timeout.  Workers of 0.2
-    cannot answer, and are believed.
+    once its engine says that the container runs.  Otherwise the task ends, or its node or engine is lost, so there is
+    no timeout.  Workers of 0.2 cannot answer, and are believed.
 """
 
 import heapq

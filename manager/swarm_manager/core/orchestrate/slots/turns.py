@@ -5,6 +5,9 @@ Theory of operation
     and creates its container, while the *outgoing* task runs on.  If no node has room for both, it gets the room and
     the fixed address of the outgoing task in advance.  Then the update or the move that made it stops that task.
 
+    A node needs up to 15 s to notice that its engine hangs.  The outgoing task would lose its traffic then, but not
+    stop.  So its engine is asked about it first (`roll_call.py`).
+
     A successor cannot be prepared if it needs the outgoing task's address in a full network, or if tasks trade places,
     as when two services swap their host ports.  Then the outgoing task stops as soon as that frees a place.
 
@@ -19,7 +22,8 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import claim_addresses
 from swarm_manager.core.data.silent_engines import lacks_engine
-from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
+from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.schedule.pipeline import (
     fits_without,
     outgoing_task,
@@ -41,6 +45,15 @@ def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
     if needs_address_of(view, task, outgoing):
         return fits_without(view, task, outgoing) or _lacks_only_addresses(view, task)
     return waits_for_node(task) and _trades_places(view, task, outgoing)
+
+
+def engine_can_stop(reconciler: ServiceReconciler, slot: Slot, task: Task, outgoing: Task) -> bool:
+    """Say whether the outgoing task's engine has answered since the successor's turn came, and ask it otherwise."""
+    can_answer = outgoing.status.HasField("roll_call_ns") and not reconciler.txn.node_is_gone(outgoing.node_id)
+    if not (can_answer and is_serving(outgoing)):
+        return True
+    asked = slot.tasks[outgoing.id] = ask(reconciler.txn, outgoing, created_ns(task))
+    return asked.status.roll_call_ns >= created_ns(task)
 
 
 def withdraw_outdated_successor(reconciler: ServiceReconciler, slot: Slot) -> None:

@@ -19,7 +19,7 @@ from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replace
 from swarm_manager.core.orchestrate.slots.reconciler import Slot, created_ns
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns
-from swarm_manager.core.orchestrate.slots.turns import can_take_over
+from swarm_manager.core.orchestrate.slots.turns import can_take_over, engine_can_stop
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded
 from swarm_manager.core.orchestrate.updates.pace import (
@@ -78,7 +78,9 @@ class Replacements:
             can_spare = not self._slots.serves(slot) or allowance.may_disrupt(slot, missing)
             if not can_spare and NodeRules(reconciler.service).verdict(reconciler.txn, old) is Stay.MUST_LEAVE:
                 reconciler.set_desired(slot, state.task, TASK_STATE_SHUTDOWN)  # a drain does not wait for other slots
-            elif can_spare and can_take_over(reconciler.txn, state.task, old) and self._spend_budget([old]):
+                continue
+            is_due = can_spare and can_take_over(reconciler.txn, state.task, old) and self._spend_budget([old])
+            if is_due and engine_can_stop(reconciler, slot, state.task, old):
                 reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
                 allowance.changing.add(slot.key)
                 state.note_outgoing_stopped()
