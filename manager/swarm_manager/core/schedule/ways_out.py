@@ -1,6 +1,6 @@
 """Words the commands that help a task whose data are on a node that cannot run it."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from shlex import quote
 
 from swarm_api.kinds import VOLUME, name_of
@@ -16,7 +16,7 @@ from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.schedule.projects import partner_node
-from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
+from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, NO_ENGINE, PAUSED
 from swarm_manager.core.state.snapshot import View
 
 #: The volumes and folders that hold a task, each with the nodes that have it.
@@ -118,10 +118,19 @@ def way_out(view: View, task: Task) -> str:
 
 def nodes_to_activate(view: View, task: Task) -> list[str]:
     """Name the nodes that take no tasks on purpose, although they meet the task's constraints and have its data."""
+    return _suitable_but(view, task, (DRAINED, PAUSED, IN_MAINTENANCE))
+
+
+def nodes_without_engine(view: View, task: Task) -> list[str]:
+    """Name the nodes that meet the task's constraints and have its data, but whose engine does not answer."""
+    return _suitable_but(view, task, (NO_ENGINE,))
+
+
+def _suitable_but(view: View, task: Task, refusals: Collection[str]) -> list[str]:
     node_ids = set(view.nodes).intersection(*(node_ids for _, node_ids in homes(view, task)))
     up = (node_id for node_id in node_ids if not view.node_is_gone(node_id))
-    resting = (node_id for node_id in up if view.facts[node_id].refusal in (DRAINED, PAUSED, IN_MAINTENANCE))
-    return sorted(view.name_of_node(node_id) for node_id in resting if _meets_constraints(view, task, node_id))
+    refusing = (node_id for node_id in up if view.facts[node_id].refusal in refusals)
+    return sorted(view.name_of_node(node_id) for node_id in refusing if _meets_constraints(view, task, node_id))
 
 
 def _uniting_move(view: View, task: Task, places: _Places) -> str:

@@ -4,8 +4,10 @@ import pytest
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_FAILED, TASK_STATE_RUNNING, Mount
+from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.node_changes.drain import drain_state
 from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.status import merge_reports, node_seen
 
@@ -182,3 +184,54 @@ def test_a_drain_also_moves_a_task_that_is_never_restarted():
     cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
     serves_for(cluster, 10)
     assert serving(cluster) == [("n2", "app:1")]
+
+
+def answer_roll_call(cluster, task):
+    news = report(task.id, TASK_STATE_RUNNING)
+    news.status.roll_call_ns = task.roll_call_ns
+    cluster.commit(merge_reports(cluster.snapshot, task.node_id, [news], cluster.now))
+
+
+def hung_unnoticed():
+    """Return a cluster whose only task runs on n1. That node's engine hangs, and new tasks go to n2."""
+    cluster = SimulatedCluster("n1")
+    cluster.create(spec_of())
+    cluster.create(spec_of("other"))
+    cluster.run(20)
+    answer_roll_call(cluster, cluster.wanted("web")[0])
+    cluster.add_node("n2")
+    cluster.workers["n1"].hangs = True
+    return cluster
+
+
+@pytest.mark.parametrize("change", ["deploy", "drain"])
+def test_a_task_is_not_stopped_before_its_node_notices_the_hang(change):
+    cluster = hung_unnoticed()
+    if change == "deploy":
+        cluster.update("web", image="app:2")
+    else:
+        cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    serves_for(cluster, 15)
+    set_engine(cluster, "Docker does not answer.")
+    serves_for(cluster, 40)
+    assert [node for node, _ in serving(cluster)] == ["n2"]
+
+
+@pytest.mark.parametrize("delay_s", [0, 20])
+def test_it_is_stopped_once_its_engine_has_answered(delay_s):
+    cluster = hung_unnoticed()
+    cluster.update("web", image="app:2")
+    cluster.run(2 + delay_s)
+    answer_roll_call(cluster, cluster.running("web")[0])
+    cluster.workers["n1"].hangs = False
+    cluster.run(10)
+    assert serving(cluster) == [("n2", "app:2")]
+
+
+def test_the_advice_for_a_task_that_awaits_an_engine_names_its_node():
+    cluster = hung(spec_of(mounts=[LOCAL]))
+    cluster.update("web", image="app:2")
+    cluster.run(60)
+    picture = next_picture(Picture(), Moment(cluster.snapshot, now_ns=cluster.now_ns))
+    (waiting,) = (alert for alert in conditions(picture).values() if alert.subject == "web")
+    assert "restart Docker on n1" in str(waiting)
