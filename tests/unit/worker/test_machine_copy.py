@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
+import grpc
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_pb2 import LeaveRequest, RejoinRequest
@@ -34,6 +35,17 @@ async def test_a_copy_stays_one_without_its_original_until_it_rejoins(tmp_path: 
         assert "copy of the node at 10.0.0.4" in this.node.status().last_error
         await this.control.Rejoin(RejoinRequest(advertise_address=HERE), timeout=20)
         await until(lambda: this.node.status().connected)
+
+
+async def test_a_copy_cannot_rejoin_while_its_original_runs(tmp_path: Path, cluster: Cluster) -> None:
+    make_node(tmp_path, cluster.ca, cluster.address)
+    cluster.leader.original_address = "10.0.0.4"
+    async with watched(tmp_path) as this:
+        await until(lambda: this.node.status().is_copy)
+        with pytest.raises(grpc.aio.AioRpcError, match="which is still connected"):
+            await this.control.Rejoin(RejoinRequest(advertise_address=HERE), timeout=20)
+        assert this.node.status().is_copy
+    assert NodeStore(tmp_path / "state").load_original_address() == "10.0.0.4"
 
 
 async def test_a_copy_stops_its_containers_and_leaves_without_a_session(

@@ -200,6 +200,7 @@ class NodeLifecycle:
             await self._rejoin(request)
             await self._unlock(request.unlock_key)
             await self._wait_until_usable()
+            await self._refuse_if_copy()
             status = self.status()
             reason = status.manager_state if status.locked else status.last_error
             return RejoinResponse(
@@ -310,6 +311,14 @@ class NodeLifecycle:
             await self._become_copy(self.services.identity, self.services.session.original_address)
         elif (waiting := self._waiting) and await original_answers(self._config, waiting):
             await self._become_copy(waiting, split_address(waiting.node.advertise_address)[0])
+
+    async def _refuse_if_copy(self) -> None:
+        await self._notice_original()
+        if self._copy is not None:
+            raise NodeStateError(
+                f"This machine is a copy of the node at {self._copy.original_address}, which is still connected: "
+                "switch that machine off first, or run 'swarm-cli leave' here."
+            )
 
     async def _become_copy(self, identity: NodeIdentity, original_address: str) -> None:
         await self.stop()

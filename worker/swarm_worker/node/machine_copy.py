@@ -75,6 +75,7 @@ class MachineCopy:
 
     def __init__(self, identity: NodeIdentity, original_address: str) -> None:
         self.identity = identity
+        self.original_address = original_address
         self.explanation = (
             f"This machine is a copy of the node at {original_address}, so it runs nothing: run 'swarm-cli leave' "
             "here, or, if that machine is gone for good, 'swarm-cli rejoin --advertise-address ADDRESS'."
