@@ -5,6 +5,7 @@ Theory of operation
     `no_leader_after_s`.  A try ends early when leadership changes, because then its answer may never come (a leader
     that froze, or lost its power, resets no connection).  Trying again is safe: reads change nothing, and each write
     carries a request id that the replicated state remembers (the door gives one to those that came without).
+    A leader whose disk is full steps down, so that call is tried again too.  If no other takes over, its error counts.
 
     A try whose answer was lost may have been done.  Whatever a later try says then, "the disk is full", or "no manager
     leads", "and nothing was written" must not be the answer: the first one's entry may be in the log, and take effect
@@ -91,6 +92,7 @@ class Forwarder:
             margin_s = max(_DEADLINE_MARGIN_S, (deadline - clock()) * _DEADLINE_MARGIN_SHARE)
             give_up_at = min(give_up_at, deadline - margin_s)
         in_doubt = False
+        full_disk = ""  # as text: an error refers to this frame, and the cycle would keep the request
         call_deadline.set(deadline)
         while True:
             try:
@@ -100,12 +102,15 @@ class Forwarder:
             except UnavailableError as error:
                 in_doubt = in_doubt or (rule.has_request_id and not isinstance(error, NotLeaderError))
                 if caller.forwarded or clock() >= give_up_at:
-                    raise self._final_error(error, in_doubt=in_doubt) from error
+                    raise self._final_error(error, full_disk, in_doubt=in_doubt) from error
             except (JournalFullError, StatusError) as error:
-                is_full = isinstance(error, JournalFullError) or error.code is grpc.StatusCode.RESOURCE_EXHAUSTED
-                if in_doubt and is_full:
-                    raise _doubtful(error) from error
-                raise
+                if isinstance(error, StatusError) and error.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
+                    raise
+                full_disk = str(error)
+                if caller.forwarded or clock() >= give_up_at:
+                    if in_doubt:
+                        raise _doubtful(error) from error
+                    raise
             pause_s = retry_pause_s(clock() - began, _POLL_INTERVAL_S)
             await asyncio.sleep(min(pause_s, max(0.0, give_up_at - clock())))
 
@@ -159,8 +164,10 @@ class Forwarder:
                 call.cancel()
             del answer  # its error refers to this frame: the cycle would keep the request
 
-    def _final_error(self, error: UnavailableError, *, in_doubt: bool) -> UnavailableError | JournalFullError:
-        reason = error if self._leadership.leads() else self._leadership.no_leader()
+    def _final_error(self, error: UnavailableError, full_disk: str, *, in_doubt: bool) -> ManagerError:
+        reason: ManagerError = error
+        if not self._leadership.leads():
+            reason = JournalFullError(full_disk) if full_disk else self._leadership.no_leader()
         return _doubtful(reason) if in_doubt and not isinstance(reason, OutcomeUnknownError) else reason
 
 

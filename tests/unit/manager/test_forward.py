@@ -219,14 +219,32 @@ async def test_a_full_disk_does_not_refuse_a_request_that_may_have_been_done(
     leadership.set(here=True)
     leadership.error = JournalFullError(full)
     other.answer = (grpc.StatusCode.RESOURCE_EXHAUSTED, full)
-    outcomes: list[Exception] = [OutcomeUnknownError("lost the lead"), JournalFullError(full)]
+    outcomes: list[Exception] = [OutcomeUnknownError("lost the lead")]
 
     async def fails(request: Any) -> CreateServiceResponse:
         leadership.set(here=where == "here", address=other.address if where == "there" else None)
-        raise outcomes.pop(0)
+        raise outcomes.pop() if outcomes else JournalFullError(full)
 
     with pytest.raises(OutcomeUnknownError, match=full):
         await forwarder.run(ALICE, RULE, REQUEST, fails, None)
+
+
+@pytest.mark.parametrize("has_successor", [True, False])
+async def test_a_write_goes_on_to_the_successor_of_a_leader_with_a_full_disk(
+    forwarder: Forwarder, leadership: Leadership, other: Other, *, has_successor: bool
+) -> None:
+    leadership.set(here=True)
+
+    async def is_full(request: Any) -> CreateServiceResponse:
+        leadership.set(address=other.address if has_successor else None)
+        raise JournalFullError("On node n2, no space is left.")
+
+    if has_successor:
+        await forwarder.run(ALICE, RULE, REQUEST, is_full, None)
+        assert len(other.seen) == 1
+    else:
+        with pytest.raises(JournalFullError, match="n2"):
+            await forwarder.run(ALICE, RULE, REQUEST, is_full, None)
 
 
 async def test_a_missing_leader_does_not_refuse_a_request_that_may_have_been_done(
