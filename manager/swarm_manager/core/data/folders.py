@@ -23,7 +23,9 @@ from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNK
 from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine, records_of
 from swarm_manager.core.data.mounts import kept_folder, machine_paths, makes_folder
+from swarm_manager.core.data.replaced_folders import is_scratch
 from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.node_resources import DRAINED
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -122,8 +124,20 @@ def written_relatives(view: View, path: str, service: str) -> list[Volume]:
 
 
 def _claimed_copies(view: View, records: list[Volume], claim: Claim) -> list[tuple[str, Copy]]:
-    copies = ((name_of(folder), copy) for folder in records for copy in copies_of(view, folder))
+    copies = ((name_of(folder), copy) for folder in records for copy in _holding_copies(view, folder))
     return [(path, copy) for path, copy in copies if has_claim(copy, claim) and holds_slots(copy)]
+
+
+def _holding_copies(view: View, folder: Volume) -> list[Copy]:
+    return [copy for copy in copies_of(view, folder) if not is_left_behind(view, folder, copy)]
+
+
+def is_left_behind(view: View, folder: Volume, copy: Copy) -> bool:
+    """Say whether the copy is scratch on a node that is down or drained, so that its tasks go on elsewhere."""
+    if not copy.is_temporary:
+        return False
+    is_closed = view.node_is_gone(copy.node_id) or view.facts[copy.node_id].refusal == DRAINED
+    return is_closed and is_scratch(view, folder, copy)
 
 
 def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
@@ -143,21 +157,27 @@ def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
     folder = view.named(VOLUME, kept_folder(mount))
     if folder is None:
         return []
-    copies = [copy for copy in copies_of(view, folder) if has_claim(copy, Claim(service))]
+    copies = [copy for copy in _holding_copies(view, folder) if has_claim(copy, Claim(service))]
     # A container's folder may be recorded before its node says that it lies on a file server.
     is_shared = len(copies) == 1 and copies[0].path_kind == PATH_KIND_SHARED and not copies[0].only_found
     return [] if is_shared and folder.of_containers and not mount.bind_create_on_only_node else copies
 
 
 def folders_to_make(view: View, task: Task) -> list[str]:
-    """Return the paths that the task's node makes: those that a deploy has placed, and those that await a dump."""
+    """Return the paths that the task's node makes: those that a deploy has placed, that await a dump, or scratch."""
     made = {data_folder(mount) for mount in task.spec.container.mounts if makes_folder(mount)}
     placed = [path for path, _ in held_folders(view, task.service_annotations.name, task.spec) if path in made]
     for mount in task.spec.container.mounts:
         for path, copy in folder_copies(view, task, mount):
             if copy.node_id == task.node_id and copy.state == Copy.STATE_PLANNED and is_tied(copy):
                 placed.append(path)
+    placed += [path for path in sorted(made) if _has_copy_left_behind(view, path)]
     return list(dict.fromkeys(placed))
+
+
+def _has_copy_left_behind(view: View, path: str) -> bool:
+    folder = view.named(VOLUME, path)
+    return folder is not None and any(is_left_behind(view, folder, copy) for copy in folder.data)
 
 
 def owner_of(service: str, spec: TaskSpec) -> str:

@@ -3,7 +3,7 @@
 Users restore a folder by making another one, so tasks start on any folder with files. But these may also be old files
 below a disk that is not mounted. So the original's id is kept until that is back, or a user accepts the other.
 
-A scratch folder is expected to vanish. It holds its slots like any other, but no task waits for its files to return.
+A scratch folder is expected to vanish. So no task waits for its files to return, nor for its node.
 """
 
 from collections.abc import Iterator
@@ -42,6 +42,13 @@ def may_begin_again(view: View, folder: Volume, copy: Copy, found: FoundData) ->
     if any(_is_declared_as_data(service, mount) for service, mount in mounts):
         return False
     return any(found.id or makes_folder(mount) for _, mount in mounts)
+
+
+def is_scratch(view: View, folder: Volume, copy: Copy) -> bool:
+    """Say whether a service can leave this copy behind. One that services share keeps them together."""
+    if not copy.is_temporary or folder.of_containers or len(services_of(copy)) != 1:
+        return False
+    return may_begin_again(view, folder, copy, FoundData(is_temporary=True))
 
 
 def _is_declared_as_data(service: Service, mount: Mount) -> bool:

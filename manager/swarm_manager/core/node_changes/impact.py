@@ -17,7 +17,7 @@ from swarm_manager.core.data.claims import (
     slots_of,
 )
 from swarm_manager.core.data.copies import Copy, holds_data, is_lost, records_of
-from swarm_manager.core.data.folders import holds_slots, recorded_nodes
+from swarm_manager.core.data.folders import holds_slots, is_left_behind, recorded_nodes
 from swarm_manager.core.data.mounts import kept_folder
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
@@ -105,7 +105,8 @@ def _named(noun: str, obj: Service | Volume, sees: _Sees) -> str:
 def _stranded(view: View, after: View, changes: NodeChanges) -> Iterator[Stranded]:
     for volume in sorted(view.volumes.values(), key=name_of):
         for copy in volume.data:
-            if copy.node_id in changes and holds_data(copy) and not is_lost(view, copy):
+            is_at_stake = copy.node_id in changes and holds_data(copy) and not is_lost(view, copy)
+            if is_at_stake and not is_left_behind(after, volume, copy):
                 waiting = [
                     user
                     for user in _users(view, volume, copy)

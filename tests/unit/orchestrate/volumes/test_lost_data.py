@@ -8,7 +8,15 @@ from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Cluster, Node, Task, Volume, VolumeMove
 from swarm_api.store_pb2 import Change
-from swarm_api.types_pb2 import PATH_KIND_LOCAL, TASK_STATE_FAILED, TASK_STATE_REJECTED, FoundData, Mount, RestartPolicy
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    PATH_KIND_LOCAL,
+    TASK_STATE_FAILED,
+    TASK_STATE_REJECTED,
+    FoundData,
+    Mount,
+    RestartPolicy,
+)
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
@@ -72,6 +80,8 @@ class Worker(FakeWorker):
             case effects.Start(key):
                 (self._mounted(self.core.records[key].task) / key).touch()
                 return events.StepDone(key, Step.START, Container(key, key, Phase.RUNNING))
+            case effects.Inspect(key):
+                return events.StepDone(key, Step.INSPECT, self.core.records[key].container)
             case effects.Signal(key):
                 return events.ContainerExited(key, key, 0)
             case effects.Remove(key):
@@ -326,6 +336,23 @@ def test_no_task_waits_for_an_emptied_scratch_folder(tmp_path: Path, was_tempora
         cluster.n1.files("/srv/db").mkdir(parents=True)
     assert cluster.release("app:2") == was_temporary
     assert bool(cluster.alerts()) != was_temporary
+
+
+@pytest.mark.parametrize("is_temporary", [False, True])
+@pytest.mark.parametrize("event", ["lose", "drain"])
+def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: str, is_temporary: bool) -> None:
+    cluster = Machines(tmp_path, "0.6")
+    cluster.n1.is_temporary = is_temporary
+    cluster.up("/srv/db")
+    cluster.join("n2")
+    if event == "lose":
+        cluster.lose("n1")
+    else:
+        cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    cluster.run(60)
+    elsewhere = [list(task.folders_to_make) for task in cluster.running("db") if task.node_id == "n2"]
+    assert elsewhere == ([["/srv/db"]] if is_temporary else [])
+    assert any(cluster.n1.files("/srv/db").iterdir())
 
 
 def test_which_paths_a_boot_may_empty() -> None:
