@@ -84,6 +84,8 @@ class OutcomeUnknownError(UnavailableError):
 class JournalFullError(ManagerError):
     """The journal's disk refuses writes; nothing was written."""
 
+    trailing: tuple[tuple[str, str], ...] = (NOTHING_DONE,)  # so that another manager may try it with the next leader
+
     @classmethod
     def on_node(cls, node: str, problem: str) -> "JournalFullError":
         """Name the node with the journal's problem: a caller cannot tell which manager has answered."""

@@ -26,6 +26,7 @@ from typing import Any
 
 import grpc
 from google.protobuf.message import Message
+from swarm_api.client.errors import NOTHING_DONE
 from swarm_api.client.manager_channel import is_retried, may_be_done
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 
@@ -107,7 +108,7 @@ class Forwarder:
                 if isinstance(error, StatusError) and error.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
                     raise
                 full_disk = str(error)
-                if caller.forwarded or clock() >= give_up_at:
+                if caller.forwarded or clock() >= give_up_at or NOTHING_DONE not in error.trailing:
                     if in_doubt:
                         raise _doubtful(error) from error
                     raise
