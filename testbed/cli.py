@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from testbed import faults, requirements
+from testbed import distance, faults, requirements
 from testbed.cluster import HostStatus, Testbed, all_names, status_as_dicts
 from testbed.engine import DEFAULT_OPTIONS
 from testbed.errors import TestbedError
@@ -159,6 +159,15 @@ def _loss(testbed: Testbed, options: argparse.Namespace) -> None:
     faults.lose(testbed.switch, [testbed.host(options.host)], options.percent)
 
 
+def _far(testbed: Testbed, options: argparse.Namespace) -> None:
+    line = distance.Line(options.round_trip_ms, options.jitter, options.loss, options.upload)
+    distance.make_far(testbed.layout, testbed.host(options.host).name, line)
+
+
+def _near(testbed: Testbed, options: argparse.Namespace) -> None:
+    distance.make_near(testbed.layout, testbed.host(options.host).name)
+
+
 def _heal(testbed: Testbed, _: argparse.Namespace) -> None:
     faults.heal(testbed.switch)
 
@@ -264,6 +273,12 @@ def _add_network_faults(commands: argparse._SubParsersAction[argparse.ArgumentPa
     loss = _command(commands, "loss", _loss, "lose a share of a host's packets", host=True)
     loss.add_argument("percent", type=int, metavar="PERCENT")
     _command(commands, "heal", _heal, "end partitions and loss, put all cables back")
+    far = _command(commands, "far", _far, "give a host's link a delay, jitter, loss and a rate", host=True)
+    far.add_argument("round_trip_ms", type=float, metavar="MS", help="what the link adds to a round trip")
+    far.add_argument("--jitter", type=float, default=0, metavar="MS", help="in each direction")
+    far.add_argument("--loss", type=float, default=0, metavar="PERCENT", help="in each direction")
+    far.add_argument("--upload", type=float, default=0, metavar="MBIT", help="the rate of what the host sends")
+    _command(commands, "near", _near, "and take that away", host=True)
 
 
 def _command(

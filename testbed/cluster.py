@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Self, TypeVar
 
-from testbed import cgroup, engine_versions, forward, requirements, roots
+from testbed import cgroup, distance, engine_versions, forward, requirements, roots
 from testbed.engine import DEFAULT_OPTIONS, EngineError
 from testbed.errors import HostUnavailable
 from testbed.host import Host
@@ -134,6 +134,7 @@ class Testbed:
         Without `engine` they have the machine's, or that of TESTBED_ENGINE.
         """
         with self._locked():
+            distance.end_all(self.layout)
             in_parallel(lambda host: host.destroy(), self.hosts)
             self.layout.engine_programs.unlink(missing_ok=True)
         self.switch.down()
@@ -177,6 +178,7 @@ class Testbed:
         """Remove every trace: processes, mounts, namespaces, control groups, disks. Works after any crash."""
         with self._locked():
             forward.end_all(self.layout)
+            distance.end_all(self.layout)
             known = {host.name for host in self.hosts} | set(cgroup.hosts_of(self.layout.name))
             hosts = [Host(self.layout, self.switch, name) for name in sorted(known)]
             in_parallel(lambda host: host.destroy(), hosts)

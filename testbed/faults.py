@@ -7,7 +7,7 @@
     full disk   what writes to a host's /var/lib/raftswarm gets ENOSPC
 
 Partition, loss and filter are rules on the switch, in one nftables table (`bridge faults`) that `heal` throws away.
-They do not use netem, which many kernels of small machines lack.
+They do not use netem, which many kernels of small machines lack. Delay is in distance.py.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pathlib import Path
 from testbed.errors import HostUnavailable, TestbedError
 from testbed.host import Host
 from testbed.process import run
-from testbed.switch import Switch
+from testbed.switch import Switch, far_port
 
 _TABLE = """
 add table bridge faults
@@ -58,8 +58,8 @@ def lose(switch: Switch, hosts: Iterable[Host], percent: int) -> None:
 
 def drop_between(switch: Switch, hosts: Sequence[Host], match: str) -> None:
     """Drop what an nftables expression matches between these hosts, in place of any filter before."""
-    ports = ", ".join(host.name for host in hosts)
-    rule = f"add rule bridge faults between iifname {{ {ports} }} oifname {{ {ports} }} {match} drop\n"
+    ports = _ports(*hosts)
+    rule = f"add rule bridge faults between iifname {ports} oifname {ports} {match} drop\n"
     switch.nft(_TABLE.format(chain="between") + rule)
 
 
@@ -103,7 +103,12 @@ def free_disk(host: Host) -> None:
 
 
 def _drop(chain: str, source: Host, target: Host) -> str:
-    return f"add rule bridge faults {chain} iifname {source.name} oifname {target.name} drop"
+    return f"add rule bridge faults {chain} iifname {_ports(source)} oifname {_ports(target)} drop"
+
+
+def _ports(*hosts: Host) -> str:
+    """Return the set of the hosts' ports, whether they are near or far."""
+    return "{ " + ", ".join(port for host in hosts for port in (host.name, far_port(host.name))) + " }"
 
 
 def _refuse_overlap(groups: Sequence[Sequence[Host]]) -> None:

@@ -22,6 +22,16 @@ table ip nat_{port} {{
 """
 
 
+def line_bridge(host: str) -> str:
+    """Name the bridge that has the port of a far host (distance.py)."""
+    return f"{host}br"
+
+
+def far_port(host: str) -> str:
+    """Name the port at which a far host's packets reach the switch."""
+    return f"{host}b"
+
+
 class Switch:
     """The switch of one testbed."""
 
@@ -54,7 +64,8 @@ class Switch:
         mac = f"02:7b:00:00:00:{host_index(port):02x}"
         peer = ["peer", "name", "eth0", "address", mac, "netns", str(init_pid)]
         self._ip("link", "add", port, "type", "veth", *peer)
-        self._ip("link", "set", port, "master", "br0", "up")
+        is_far = self._ip("link", "show", line_bridge(port), check=False)
+        self._ip("link", "set", port, "master", line_bridge(port) if is_far else "br0", "up")
 
     def unplug(self, port: str) -> None:
         """Remove a port with its cable; nothing happens when there is none."""
@@ -89,6 +100,10 @@ class Switch:
     def nft(self, script: str) -> None:
         """Apply an nftables script on the switch, all of it or nothing."""
         run(["ip", "netns", "exec", self.namespace, "nft", "-f", "-"], stdin=script)
+
+    def batch(self, *commands: str, check: bool = True) -> None:
+        """Run commands of `ip` on the switch. One that fails does not stop the others."""
+        run(["ip", "-n", self.namespace, "-force", "-batch", "-"], stdin="\n".join(commands) + "\n", check=check)
 
     def _ip(self, *words: str, check: bool = True) -> str:
         argv: Sequence[str] = ["ip", "-n", self.namespace, *words]

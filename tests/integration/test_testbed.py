@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed import cgroup, faults
+from testbed import cgroup, distance, faults
 from testbed.cluster import Testbed, all_names
 from testbed.errors import CommandFailed, HostUnavailable, NotReached, TestbedError
 from testbed.host import Host
@@ -139,6 +139,22 @@ def test_a_cut_cable_takes_the_carrier(testbed: Testbed, hosts: list[Host]) -> N
     assert not reaches(n1, n2)
     faults.heal(testbed.switch)
     wait_until(lambda: reaches(n1, n2), "reaching n2 again", 5)
+
+
+def test_a_far_host_keeps_its_line_through_other_faults(testbed: Testbed, hosts: list[Host]) -> None:
+    n1, n2, n3 = hosts
+    distance.make_far(testbed.layout, n2.name, distance.Line(round_trip_ms=1200))  # longer than `reaches` waits
+    n2.power_off()
+    testbed.power_on(n2)
+    assert not reaches(n1, n2)
+    assert "Connection refused" in n1.run(["bash", "-c", f"</dev/tcp/{n2.address}/9"], check=False).stderr
+    distance.make_far(testbed.layout, n2.name, distance.Line(round_trip_ms=2, upload_mbit=1))
+    faults.partition(testbed.switch, [[n1], [n2]])
+    wait_until(lambda: reaches(n3, n2), "reaching n2 by its new line", 30)
+    assert not reaches(n1, n2)
+    faults.heal(testbed.switch)
+    distance.make_near(testbed.layout, n2.name)
+    wait_until(lambda: reaches(n1, n2), "reaching n2 again", 30)
 
 
 def test_lost_packets(testbed: Testbed, hosts: list[Host]) -> None:
