@@ -15,7 +15,8 @@ Theory of operation
     little on a busy machine, so it never outweighs what a manager has said.
 
     The budget is short, so that users soon learn that no manager answers.  Managers that live and are only slow can be
-    given overtime.  It ends as soon as one of them says that there is no leader.
+    given overtime.  It ends as soon as one of them says that there is no leader.  Far managers and large requests
+    get more time from the start (`_link.py`).
 """
 
 import contextlib
@@ -27,6 +28,7 @@ import grpc
 from google.protobuf.message import Message
 
 from swarm_api._write_versions import VersionedReply
+from swarm_api.client._link import Link, sending_time_s
 from swarm_api.client.access import Endpoint
 from swarm_api.client.error_detail import detail_in
 from swarm_api.client.errors import (
@@ -50,7 +52,7 @@ from swarm_api.client.manager_channel import (
     may_be_done,
     tls_credentials,
 )
-from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, first_reachable, probe
+from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, probe
 from swarm_api.client.root_channel import OWN_MANAGER_IS_DOWN, RootChannel
 from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
@@ -66,7 +68,9 @@ _PROBE_TIMEOUT_S = 0.5
 _BACKOFF_S = (0.05, 0.4)  # between rounds: first and longest
 _MIN_ATTEMPT_S = 0.4  # a manager without a leader reports that shortly before the deadline
 _VERSION_MAX_AGE_S = 5.0  # how long a client may go on as before an upgrade was finalized
-_KEEPALIVE = keepalive(10, 3)  # a stream must notice that its manager lost power, or is frozen
+# A stream must notice that its manager lost power, or is frozen. A packet that is lost repeatedly takes seconds.
+_KEEPALIVE = keepalive(5, 8)
+_CONNECT_TIMEOUT_S = 2.0
 
 _Request = TypeVar("_Request", bound=Message)
 _Response = TypeVar("_Response")
@@ -74,11 +78,12 @@ _Response = TypeVar("_Response")
 Method = Callable[[ControlStub], "grpc.UnaryUnaryMultiCallable[_Request, _Response]"]
 
 
-def open_channel(endpoint: Endpoint) -> grpc.Channel:
+def open_channel(endpoint: Endpoint, *, connect_timeout_s: float = _CONNECT_TIMEOUT_S) -> grpc.Channel:
     """A channel to one manager: mutual TLS, or its local socket."""
+    options = channel_options(*_KEEPALIVE, connect_timeout_s=connect_timeout_s)
     if endpoint.credentials is None:
-        return grpc.insecure_channel(endpoint.address, channel_options(*_KEEPALIVE))
-    return grpc.secure_channel(endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE))
+        return grpc.insecure_channel(endpoint.address, options)
+    return grpc.secure_channel(endpoint.address, tls_credentials(endpoint.credentials), options)
 
 
 def open_async_channel(endpoint: Endpoint) -> "grpc.aio.Channel":
@@ -142,6 +147,7 @@ class ManagerConnection:
         self.overtime_s = 0.0  # for slow managers, in the calls that name no budget
         self._least_budget_s = 0.0  # of those calls, too
         self._was_answered = False
+        self._link = Link()
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
@@ -253,11 +259,14 @@ class ManagerConnection:
             budget_s, self.first_budget_s = self.first_budget_s, self._budget_s
             budget_s = max(budget_s, self._least_budget_s)
             overtime_s = max(overtime_s, self.overtime_s)
-        attempts = _Attempts(self.endpoints, budget_s, overtime_s, is_write=is_write, was_answered=self._was_answered)
+        attempts = _Attempts(
+            self.endpoints, self._link, budget_s, overtime_s, is_write=is_write, was_answered=self._was_answered
+        )
+        sending_s = sending_time_s(request.ByteSize())
         while True:
             for index in self._order(attempts):
                 try:
-                    response, call = method(index).with_call(request, timeout=attempts.timeout_s(attempt_s))
+                    response, call = method(index).with_call(request, timeout=attempts.timeout_s(attempt_s) + sending_s)
                 except NoManagerError as error:  # of a RootChannel
                     raise attempts.ended_by(error) from None
                 except grpc.RpcError as error:
@@ -287,7 +296,7 @@ class ManagerConnection:
         channel = self._channels.get(index)
         if channel is None:
             endpoint = self.endpoints[index]
-            channel = open_channel(endpoint)
+            channel = open_channel(endpoint, connect_timeout_s=_CONNECT_TIMEOUT_S + self._link.slack_s)
             if endpoint.own_manager:
                 own = open_channel(Endpoint(endpoint.own_manager))
                 channel = cast("grpc.Channel", RootChannel(endpoint, channel, own))
@@ -336,7 +345,7 @@ class ManagerConnection:
         count = len(self.endpoints)
         order = [index for step in range(count) if not self.endpoints[index := (self._first + step) % count].is_local]
         addresses = [self.endpoints[index].address for index in order]
-        found = first_reachable(addresses, min(deadline, time.monotonic() + _ATTEMPT_TIMEOUT_S))
+        found = self._link.find_reachable(addresses, min(deadline - time.monotonic(), _ATTEMPT_TIMEOUT_S))
         return 0 if found is None else order[found]
 
 
@@ -358,9 +367,17 @@ class _Attempts:
     """The failed attempts of a call, and the time left for more."""
 
     def __init__(
-        self, endpoints: tuple[Endpoint, ...], budget_s: float, overtime_s: float, *, is_write: bool, was_answered: bool
+        self,
+        endpoints: tuple[Endpoint, ...],
+        link: Link,
+        budget_s: float,
+        overtime_s: float,
+        *,
+        is_write: bool,
+        was_answered: bool,
     ) -> None:
         self._endpoints = endpoints
+        self._link = link
         self._budget_s = budget_s
         self._overtime_s = overtime_s
         self._was_answered = was_answered  # in an earlier call
@@ -381,7 +398,7 @@ class _Attempts:
     def deadline(self) -> float:
         """When the call is given up, as things stand."""
         are_slow = self._slow - self.excluded and not self._leaderless
-        return self._started + self._budget_s + (self._overtime_s if are_slow else 0)
+        return self._started + self._budget_s + self._link.budget_slack_s + (self._overtime_s if are_slow else 0)
 
     def timeout_s(self, attempt_s: float) -> float:
         """How long the next attempt may take."""
@@ -389,7 +406,7 @@ class _Attempts:
         left = max(self.deadline - now, 0.001)
         if now > self._started + CALL_BUDGET_S:  # a slow leader would never finish within attempts of the same length
             attempt_s = max(attempt_s, now - self._started)
-        return left if len(self._endpoints) == 1 else min(left, attempt_s)
+        return left if len(self._endpoints) == 1 else min(left, attempt_s + self._link.slack_s)
 
     def note(self, index: int, error: grpc.RpcError) -> None:
         """Record an endpoint's error; raise the final error when the time is up."""
@@ -398,12 +415,20 @@ class _Attempts:
         said = error.details() or error.code().name
         if _is_from_manager(error):
             self._answers[index] = said
+        elif len(self._endpoints) == 1 and not self._errors:
+            self._measure_link()
         if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or index not in self._errors:
             if self._errors.get(index) != said:
                 self._unexplained.add(index)
             self._errors[index] = said  # keep a reason rather than "Deadline Exceeded"
         if not self._has_time():
             raise self._conclusion() from None
+
+    def _measure_link(self) -> None:
+        """Find out whether the only manager is far away. A call that succeeds does without this round trip."""
+        (endpoint,) = self._endpoints
+        if not (endpoint.is_local or self._link.is_measured):
+            self._link.find_reachable([endpoint.address], min(self._budget_s, CALL_BUDGET_S) / 4)
 
     def _note_pace(self, index: int, error: grpc.RpcError) -> None:
         self._slow.discard(index)

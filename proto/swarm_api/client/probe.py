@@ -16,7 +16,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import NamedTuple, Self
 
 from swarm_api.addresses import split_address
 from swarm_api.client.access import Credentials, Endpoint
@@ -63,6 +63,19 @@ def first_reachable(addresses: Sequence[str], deadline: float) -> int | None:
     The next address is tried immediately when one refuses, and after a short delay when one does not answer, as a
     machine without power.  None: none accepts.
     """
+    found = quickest(addresses, deadline)
+    return None if found is None else found.number
+
+
+class Reached(NamedTuple):
+    """The address that accepted a connection first, and how long its handshake took."""
+
+    number: int
+    connect_s: float
+
+
+def quickest(addresses: Sequence[str], deadline: float) -> Reached | None:
+    """As `first_reachable`, with the time."""
     with _Race() as race:
         return race.run(iter(enumerate(addresses)), deadline)
 
@@ -82,8 +95,8 @@ class _Race:
         for connection in self._open:
             connection.close()
 
-    def run(self, waiting: Iterator[tuple[int, str]], deadline: float) -> int | None:
-        """The index of the first to connect."""
+    def run(self, waiting: Iterator[tuple[int, str]], deadline: float) -> Reached | None:
+        """The first to connect."""
         exhausted = False
         while (left := deadline - time.monotonic()) > 0:
             exhausted = exhausted or not self._start_next(waiting)
@@ -92,7 +105,8 @@ class _Race:
             for key, _ in self._selector.select(left if exhausted else min(_STAGGER_S, left)):
                 connection: socket.socket = key.fileobj  # type: ignore[assignment]  # only sockets are registered
                 if connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0:
-                    return int(key.data)
+                    index, began = key.data
+                    return Reached(index, time.monotonic() - began)
                 self._selector.unregister(connection)
         return None
 
@@ -106,7 +120,7 @@ class _Race:
                 self._open.append(connection)
                 connection.setblocking(False)
                 if connection.connect_ex(target) in (0, errno.EINPROGRESS):
-                    self._selector.register(connection, selectors.EVENT_WRITE, index)
+                    self._selector.register(connection, selectors.EVENT_WRITE, (index, time.monotonic()))
                     return True
         return False
 
