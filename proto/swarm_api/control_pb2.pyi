@@ -3877,6 +3877,7 @@ class DeployStackRequest(_message.Message):
     CAN_UPLOAD_FIELD_NUMBER: _builtins.int
     IS_BEFORE_0_5_FIELD_NUMBER: _builtins.int
     MISSING_INPUTS_FIELD_NUMBER: _builtins.int
+    OUTLINES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3970,6 +3971,10 @@ class DeployStackRequest(_message.Message):
     def missing_inputs(self) -> _follow_state_pb2.MissingInputs:
         """counts only in the deploy of a followed commit"""
 
+    @_builtins.property
+    def outlines(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataOutline]:
+        """in the place of the `data` of some `configs`; see `missing_pieces`"""
+
     def __init__(
         self,
         *,
@@ -4003,10 +4008,11 @@ class DeployStackRequest(_message.Message):
         can_upload: _builtins.bool | None = ...,
         is_before_0_5: _builtins.bool | None = ...,
         missing_inputs: _follow_state_pb2.MissingInputs | None = ...,
+        outlines: _abc.Iterable[Global___DataOutline] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4030,6 +4036,101 @@ class DeployStackRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
+
+@_typing.final
+class DataOutline(_message.Message):
+    """The data of one config, or of the parts of one archive, with digests in the place of the pieces of its files."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Span(_message.Message):
+        """Bytes, and the piece that follows them."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        LITERAL_FIELD_NUMBER: _builtins.int
+        DIGEST_FIELD_NUMBER: _builtins.int
+        literal: _builtins.bytes
+        digest: _builtins.bytes
+        """SHA-256; empty: no piece follows"""
+        def __init__(
+            self,
+            *,
+            literal: _builtins.bytes = ...,
+            digest: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "literal", b"literal"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CONFIGS_FIELD_NUMBER: _builtins.int
+    SPANS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def configs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """their names; each but the last gets 256 KiB of the data"""
+
+    @_builtins.property
+    def spans(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataOutline.Span]: ...
+    def __init__(
+        self,
+        *,
+        configs: _abc.Iterable[_builtins.str] | None = ...,
+        spans: _abc.Iterable[Global___DataOutline.Span] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "spans", b"spans"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataOutline: _TypeAlias = DataOutline  # noqa: Y015
+
+@_typing.final
+class SendFilePiecesRequest(_message.Message):
+    """Pieces of files for the caller's next deploy of a stack."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    PIECES_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """of at most 64 KiB each"""
+
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        pieces: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pieces", b"pieces", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SendFilePiecesRequest: _TypeAlias = SendFilePiecesRequest  # noqa: Y015
+
+@_typing.final
+class SendFilePiecesResponse(_message.Message):
+    """The pieces have arrived."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SendFilePiecesResponse: _TypeAlias = SendFilePiecesResponse  # noqa: Y015
 
 @_typing.final
 class GetStackSourceResponse(_message.Message):
@@ -4470,6 +4571,7 @@ class DeployStackResponse(_message.Message):
     RESTORED_REVISION_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     UPLOAD_FIELD_NUMBER: _builtins.int
+    MISSING_PIECES_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4507,6 +4609,10 @@ class DeployStackResponse(_message.Message):
     def upload(self) -> Global___FolderUpload:
         """only with `can_upload`: nothing was done yet; upload this, and repeat the request"""
 
+    @_builtins.property
+    def missing_pieces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """only with `outlines`: nothing was done yet; send these, and repeat the request"""
+
     def __init__(
         self,
         *,
@@ -4523,10 +4629,11 @@ class DeployStackResponse(_message.Message):
         restored_revision: _builtins.int = ...,
         version: _builtins.int = ...,
         upload: Global___FolderUpload | None = ...,
+        missing_pieces: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

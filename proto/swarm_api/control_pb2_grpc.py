@@ -375,6 +375,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.DeployStackRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.DeployStackResponse.FromString,
                 _registered_method=True)
+        self.SendFilePieces = channel.unary_unary(
+                '/swarm.v1.Control/SendFilePieces',
+                request_serializer=swarm__api_dot_control__pb2.SendFilePiecesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.SendFilePiecesResponse.FromString,
+                _registered_method=True)
         self.GetStackHistory = channel.unary_unary(
                 '/swarm.v1.Control/GetStackHistory',
                 request_serializer=swarm__api_dot_control__pb2.GetRequest.SerializeToString,
@@ -858,6 +863,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SendFilePieces(self, request, context):
+        """Gives the leader the pieces that a deploy's answer has named as missing. It keeps them in memory for ten minutes.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetStackHistory(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1259,6 +1271,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.DeployStack,
                     request_deserializer=swarm__api_dot_control__pb2.DeployStackRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.DeployStackResponse.SerializeToString,
+            ),
+            'SendFilePieces': grpc.unary_unary_rpc_method_handler(
+                    servicer.SendFilePieces,
+                    request_deserializer=swarm__api_dot_control__pb2.SendFilePiecesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.SendFilePiecesResponse.SerializeToString,
             ),
             'GetStackHistory': grpc.unary_unary_rpc_method_handler(
                     servicer.GetStackHistory,
@@ -3137,6 +3154,33 @@ class Control:
             '/swarm.v1.Control/DeployStack',
             swarm__api_dot_control__pb2.DeployStackRequest.SerializeToString,
             swarm__api_dot_control__pb2.DeployStackResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SendFilePieces(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/SendFilePieces',
+            swarm__api_dot_control__pb2.SendFilePiecesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.SendFilePiecesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -140,6 +140,8 @@ class ControlStub:
     ListStacks: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListStacksResponse]
     DeployStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
+    SendFilePieces: _grpc.UnaryUnaryMultiCallable[_control_pb2.SendFilePiecesRequest, _control_pb2.SendFilePiecesResponse]
+    """Gives the leader the pieces that a deploy's answer has named as missing. It keeps them in memory for ten minutes."""
     GetStackHistory: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]
     GetStackDiff: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetStackDiffRequest, _control_pb2.GetStackDiffResponse]
     """What a revision changed in the objects that the caller may see, and in the compose file."""
@@ -267,6 +269,8 @@ class ControlAsyncStub(ControlStub):
     ListStacks: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListStacksResponse]  # type: ignore[assignment]
     DeployStack: _aio.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
+    SendFilePieces: _aio.UnaryUnaryMultiCallable[_control_pb2.SendFilePiecesRequest, _control_pb2.SendFilePiecesResponse]  # type: ignore[assignment]
+    """Gives the leader the pieces that a deploy's answer has named as missing. It keeps them in memory for ten minutes."""
     GetStackHistory: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]  # type: ignore[assignment]
     GetStackDiff: _aio.UnaryUnaryMultiCallable[_control_pb2.GetStackDiffRequest, _control_pb2.GetStackDiffResponse]  # type: ignore[assignment]
     """What a revision changed in the objects that the caller may see, and in the compose file."""
@@ -799,6 +803,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.DeployStackResponse, _abc.Awaitable[_control_pb2.DeployStackResponse]]:
         """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
+
+    @_abc_1.abstractmethod
+    def SendFilePieces(
+        self,
+        request: _control_pb2.SendFilePiecesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.SendFilePiecesResponse, _abc.Awaitable[_control_pb2.SendFilePiecesResponse]]:
+        """Gives the leader the pieces that a deploy's answer has named as missing. It keeps them in memory for ten minutes."""
 
     @_abc_1.abstractmethod
     def GetStackHistory(

@@ -20,6 +20,8 @@ NEW_FEATURES: dict[str, str] = {
     "Command.COMMAND_CLOSE_PORTS": "Closing a port that waits for its removal",
     "UpdateServiceRequest.close_ports": "Closing a port that waits for its removal",
     "BackupVolumeRequest.removed": "Getting back the files that a deploy has removed",
+    "DeployStackRequest.outlines": "Sending files in pieces",
+    "SendFilePiecesRequest": "Sending files in pieces",
     "FollowStackRequest.change": "Changing single settings of a follow",
 }
 

@@ -17,6 +17,8 @@ from swarm_api.control_pb2 import (
     ListRequest,
     ListStacksResponse,
     RollbackStackRequest,
+    SendFilePiecesRequest,
+    SendFilePiecesResponse,
     StackChange,
     StackSummary,
 )
@@ -56,6 +58,7 @@ from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unf
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.data_objects import new_data_object, require_comparison
+from swarm_manager.control.file_pieces import FilePieces
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
@@ -104,11 +107,15 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
 class StackRpcs(PreparingServicer):
-    """ListStacks, DeployStack, GetStackHistory, RollbackStack."""
+    """ListStacks, DeployStack, SendFilePieces, GetStackHistory, RollbackStack."""
 
     @cached_property
     def _compose(self) -> ComposeLoader:
         return ComposeLoader(self._store)
+
+    @cached_property
+    def _pieces(self) -> FilePieces:
+        return FilePieces()
 
     async def ListStacks(self, request: ListRequest) -> ListStacksResponse:
         """All stacks, and how many services each has."""
@@ -123,6 +130,17 @@ class StackRpcs(PreparingServicer):
 
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
+        complete = await self._pieces.complete(self._store.snapshot, request)
+        if isinstance(complete, DeployStackResponse):
+            return complete
+        return await self._deploy_complete(complete)
+
+    async def SendFilePieces(self, request: SendFilePiecesRequest) -> SendFilePiecesResponse:
+        """Keep pieces of files for the caller's next deploy of the stack."""
+        self._pieces.receive(self._store.snapshot, request)
+        return SendFilePiecesResponse()
+
+    async def _deploy_complete(self, request: DeployStackRequest) -> DeployStackResponse:
         check_spec(request)
         follow_checks.admit_request(self._store.snapshot, request)
         loaded, warnings = await self._compose.load(request)
@@ -153,6 +171,8 @@ class StackRpcs(PreparingServicer):
         if (upload := await store_parts(self._store, prepared.request, decide)) is not None:
             return DeployStackResponse(upload=upload)
         deployed = await self._deploy(request, partial(after_uploads, decide))
+        if not request.dry_run:
+            self._pieces.forget(request.name)
         notes = [remark_of(warning) for warning in warnings if isinstance(warning, Note)]
         for remark in deployed.remarks:
             if remark in notes:

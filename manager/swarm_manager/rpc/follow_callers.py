@@ -17,6 +17,7 @@ _CALLS_OF_A_DEPLOY = frozenset(
         "/swarm.v1.Control/GetCluster",
         "/swarm.v1.Control/GetInfo",
         "/swarm.v1.Control/DeployStack",
+        "/swarm.v1.Control/SendFilePieces",
         "/swarm.v1.Builds/BuildImage",
         "/swarm.v1.Builds/LocateBuild",
         "/swarm.v1.Builds/NoteImage",

@@ -6,7 +6,6 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
 from swarm_api.releases import Release
 
-_SLOW_BYTES_PER_S = 128 * 1024  # a deploy may bring megabytes of mounted files
 _MOUNT_SURVEY_S = 5.0  # the leader waits this long for a silent node before it decides a deploy
 
 
@@ -20,7 +19,6 @@ def call_pinning(
         return images.call_pinning(connection, rpc, request)
     request.await_images = True
     overtime_s = _MOUNT_SURVEY_S if isinstance(request, DeployStackRequest) else 0
-    overtime_s += request.ByteSize() // _SLOW_BYTES_PER_S
     while True:
         response: Any = connection.call(lambda stub: getattr(stub, rpc), request, overtime_s=overtime_s)
         if not response.images_pending:

@@ -519,8 +519,15 @@ class Stacks(_Resource):
         response = self._connection.call(lambda stub: stub.ListStacks, api.ListRequest(filter=filter))
         return Listing(response.stacks, response.version)
 
-    def deploy(self, request: api.DeployStackRequest) -> api.DeployStackResponse:
-        """Create or update a stack in one commit; with `dry_run`, only return the changes."""
+    def deploy(
+        self, request: api.DeployStackRequest, *, on_sent: Callable[[int, int], object] = lambda _sent, _total: None
+    ) -> api.DeployStackResponse:
+        """Create or update a stack in one commit; with `dry_run`, only return the changes.
+
+        While large files are sent, `on_sent` gets the bytes that have arrived and those that have to.
+        """
+        from swarm_api.client._deploy_files import send_deploy
+
         stamped = api.DeployStackRequest()
         stamped.CopyFrom(request)
         stamped.request_id = stamped.request_id or new_id()
@@ -530,8 +537,7 @@ class Stacks(_Resource):
             from swarm_api.client.compat.dependencies import settle_dependencies
 
             settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
-        response: api.DeployStackResponse = call_pinning(self._connection, "DeployStack", stamped)
-        return response
+        return send_deploy(self._connection, stamped, on_sent)
 
     def deploy_compose(
         self,

@@ -16,6 +16,7 @@ from swarm_api.follow_state_pb2 import MissingInputs
 from swarm_api.naming import name_in_stack
 from swarm_api.project._commit import commit_of
 from swarm_api.project._folder_upload import upload_folder
+from swarm_api.project._sent_files_progress import SentFilesProgress
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
@@ -92,7 +93,7 @@ def deploy(
 def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress: Progress) -> DeployStackResponse:
     """Deploy, and first upload each folder that the managers ask for."""
     offered = {sent.name: sent for sent in request.sent_folders if sent.node_path}
-    while (response := client.stacks.deploy(request)).HasField("upload"):
+    while (response := client.stacks.deploy(request, on_sent=SentFilesProgress(progress))).HasField("upload"):
         if (folder := offered.pop(response.upload.folder, None)) is None:
             raise ComposeError(f"The volume {response.upload.volume} was removed during the deploy; deploy again.")
         upload_folder(client, folder, response.upload, progress)
@@ -123,7 +124,8 @@ def _due_builds(client: Client, conversion: Conversion, progress: Progress, *, e
     trial = DeployStackRequest()
     trial.CopyFrom(conversion.request)
     trial.dry_run = True
-    missing, due = client.stacks.deploy(trial).missing_images, []
+    missing = client.stacks.deploy(trial, on_sent=SentFilesProgress(progress)).missing_images
+    due = []
     for wanted in conversion.builds:
         if everything or wanted.is_forced or (wanted.service in missing and _is_worth_trying(wanted)):
             due.append(wanted)
