@@ -7,6 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+_TABLE_BYTES = 8192
+
 
 class Stat(NamedTuple):
     """Fields of /proc/PID/stat: see proc(5)."""
@@ -82,6 +84,25 @@ def has_tcp_listener(pid: int) -> bool:
     listening = "0A"
     tables = (table for table in Path(f"/proc/{pid}/net").iterdir() if table.name in ("tcp", "tcp6"))
     return any(line.split()[3] == listening for table in tables for line in table.read_text().splitlines())
+
+
+def socket_counts(pid: int) -> tuple[bytes, ...]:
+    """Return how many sockets the network namespace of a process has, and how many connections it has opened."""
+    lines = (_net_table(pid, "sockstat") + _net_table(pid, "sockstat6")).splitlines()
+    in_use = [line.split()[2] for line in lines if line.startswith((b"TCP", b"UDP"))]
+    tcp_figures = _net_table(pid, "snmp").rpartition(b"\nTcp: ")[2].split(maxsplit=6)
+    return (*in_use, *tcp_figures[4:6])  # ActiveOpens and PassiveOpens
+
+
+def _net_table(pid: int, name: str) -> bytes:
+    try:
+        descriptor = os.open(f"/proc/{pid}/net/{name}", os.O_RDONLY)  # a file object costs more than the read
+    except FileNotFoundError:  # the process has ended, or the kernel lacks IPv6
+        return b""
+    try:
+        return os.read(descriptor, _TABLE_BYTES)
+    finally:
+        os.close(descriptor)
 
 
 def container_processes(container_id: str) -> list[int]:

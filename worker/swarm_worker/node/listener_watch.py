@@ -1,7 +1,8 @@
 """Watches where the node's tasks listen, reports it, and acts as `core/listeners.py` says.
 
 The kernel has no event for a new listener. So a task is looked at often after its start or a change, and then ever
-more seldom.
+more seldom. A look takes a thread and several tables, so most are left out while the kernel's counts of the task's
+sockets and connections stay the same.
 """
 
 import asyncio
@@ -27,7 +28,7 @@ from swarm_worker.net.errors import CommandError
 from swarm_worker.net.firewall.task_borrowings import write_borrowings
 from swarm_worker.net.firewall.task_redirections import write_redirections
 from swarm_worker.node.socket_reader import Reading, SocketReader, namespace_listeners
-from swarm_worker.procfs import age_s, is_in_container
+from swarm_worker.procfs import age_s, is_in_container, socket_counts
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.runtime import UnavailableError
@@ -35,6 +36,7 @@ from swarm_worker.tasks.runtime import UnavailableError
 _MIN_PAUSE_S, _MAX_PAUSE_S = 0.1, 30.0
 _PAUSE_PER_STEADY_S = 0.1
 _PAUSE_PER_AWAITED_S = 0.015  # while an update may be waiting for a first port
+_PAUSE_PER_QUIET_S = 0.5  # the counts do not show one socket that takes the place of another
 _MAX_LOOKS_PER_S = 50
 #: By then the end of a process has long been noticed.
 _UNREADABLE_AFTER_S = 5.0
@@ -56,11 +58,32 @@ async def _read_in(container: Container, read: Callable[[], T]) -> T | None:
 
 
 @dataclass(slots=True)
+class SocketActivity:
+    """Decides which of the looks at a task are worth their cost."""
+
+    counts: tuple[bytes, ...] = ()
+    changed_s: float = 0.0
+    looked_s: float = 0.0
+
+    def calls_for_look(self, counts: tuple[bytes, ...], now_s: float) -> bool:
+        """Take the present counts, which are empty if they cannot be read. A yes counts as a look."""
+        if not counts or counts != self.counts:
+            self.counts = counts
+            self.changed_s = now_s
+        pause_s = min((self.looked_s - self.changed_s) * _PAUSE_PER_QUIET_S, _MAX_PAUSE_S)
+        is_due = now_s - self.looked_s >= pause_s
+        if is_due:
+            self.looked_s = now_s
+        return is_due
+
+
+@dataclass(slots=True)
 class _Watched:
     """What the looks at a task have found."""
 
     reader: SocketReader
     history: PortHistory = field(default_factory=PortHistory)
+    activity: SocketActivity = field(default_factory=SocketActivity)
     state: int = 0
     changed_s: float = 0.0  # its state or its listeners
     news_s: float = 0.0  # its state or its report, which cannot change without limit
@@ -87,10 +110,12 @@ class ListenerWatch:
         while True:
             changed.clear()
             looks = await self._look_at_due_tasks()
-            await asyncio.sleep(max(_MIN_PAUSE_S, looks / _MAX_LOOKS_PER_S))
+            not_before_s = time.monotonic() + max(_MIN_PAUSE_S, looks / _MAX_LOOKS_PER_S)
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._until_due_s()):
                     await changed.wait()
+            if (left_s := not_before_s - time.monotonic()) > 0:
+                await asyncio.sleep(left_s)
 
     def _until_due_s(self) -> float | None:
         return min((watched.due_s - time.monotonic() for watched in self._watched.values()), default=None)
@@ -112,9 +137,11 @@ class ListenerWatch:
             if watched.state != record.state:
                 watched.state = record.state
                 watched.changed_s = watched.news_s = watched.due_s = now_s
+                watched.activity = SocketActivity()
             if watched.due_s > now_s:
                 continue
-            if reports_sockets(record.task) or self._ingress_address(record):
+            is_of_interest = reports_sockets(record.task) or self._ingress_address(record)
+            if is_of_interest and watched.activity.calls_for_look(_counts_of(container, watched), now_s):
                 if not looks:
                     given = await asyncio.to_thread(self._given_addresses)
                 watched.looked_up.update(*(given.get(joined.address, ()) for joined in record.task.networks))
@@ -201,6 +228,13 @@ class ListenerWatch:
                 log.warning("a task is reached at only one of its addresses", task_id=record.task.id, error=str(error))
             else:
                 watched.redirections = wanted
+
+
+def _counts_of(container: Container, watched: _Watched) -> tuple[bytes, ...]:
+    with suppress(OSError):
+        if watched.unreadable_since_s is None:
+            return socket_counts(container.pid)
+    return ()
 
 
 def _runs_on(record: TaskRecord) -> bool:
