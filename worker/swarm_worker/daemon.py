@@ -16,6 +16,7 @@ from swarm_api.runtime import logs
 from swarm_worker import config
 from swarm_worker.config import Config
 from swarm_worker.errors import ConfigError, StateError, WorkerError
+from swarm_worker.libc import use_one_heap
 from swarm_worker.net.reconciler import Network
 from swarm_worker.tasks.runtime import Runtime
 
@@ -34,6 +35,7 @@ def main(arguments: list[str] | None = None) -> int:
         return _fail(error, 2)
     if only_checks:
         return _check(settings)
+    use_one_heap()
     logs.configure(settings.log_level, settings.log_format)
     for warning in settings.warnings:
         log.warning(warning)

@@ -5,6 +5,7 @@ import os
 from pathlib import Path
 
 _CLONE_NEWNET = 0x40000000
+_M_ARENA_MAX = -8
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -19,3 +20,13 @@ def enter_network_of(pid: int) -> None:
     """Move the calling thread into the network namespace of a process. Raises OSError."""
     with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
         checked(libc.setns(namespace.fileno(), _CLONE_NEWNET))
+
+
+def use_one_heap() -> None:
+    """Have all later threads allocate from one heap.
+
+    glibc makes up to eight for each core.  Each keeps what the largest transfer of any of its threads has needed, so
+    a daemon with many threads grows for hours.  Python's threads take turns anyway.
+    """
+    if hasattr(libc, "mallopt"):
+        libc.mallopt(_M_ARENA_MAX, 1)
