@@ -35,6 +35,7 @@ T = TypeVar("T")
 _REGISTRY_TIMEOUT_S = 45.0  # a mirror that is silent must leave time for the registry
 _PLATFORMS_TIMEOUT_S = 5.0  # the digest is known by then, and a deploy can do without its platforms
 _NODE_TIMEOUT_S = 10.0
+_MAX_REMEMBERED = 1000  # images
 _STRAGGLER_S = 0.3  # a node that has just died still counts as ready, and must not hold up writes
 
 
@@ -45,7 +46,15 @@ class UnansweredError(Exception):
 class ImageFacts:
     """The `Facts` for one request. Each question is asked once, when the choice first needs its answer."""
 
-    def __init__(self, store: Store, nodes: NodeCalls, has_session: Callable[[str], bool]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        nodes: NodeCalls,
+        has_session: Callable[[str], bool],
+        platforms_by_id: sources.Platforms | None = None,
+    ) -> None:
+        """`platforms_by_id` keeps managers' answers beyond the request: an image's id fixes its platform."""
+        self._platforms_by_id = {} if platforms_by_id is None else platforms_by_id
         self._store = store
         self._nodes = nodes
         self._has_session = has_session
@@ -137,6 +146,8 @@ class ImageFacts:
         container = wish.spec.task.container
         is_id = is_digest(container.image)
         name = digest if is_id else pinned_name(container.image, digest)
+        if digest in self._platforms_by_id:
+            self._platforms.setdefault(digest, self._platforms_by_id[digest])
         if digest not in self._platforms and wish.build is not None:
             self.is_on_nodes(name)
             if digest in self._claimed_platforms:
@@ -215,9 +226,16 @@ class ImageFacts:
         with suppress(TimeoutError):
             async with asyncio.timeout(_STRAGGLER_S):
                 claims = await sources.survey(self._nodes, own, pinned, self._platforms)
-                if any(claims.values()):
+                if image_ids := list(filter(None, claims.values())):
+                    self._remember_platforms(image_ids[0])
                     return
         await self._ask_managers(pinned)
+
+    def _remember_platforms(self, image_id: str) -> None:
+        if len(self._platforms_by_id) >= _MAX_REMEMBERED:
+            self._platforms_by_id.clear()
+        if platforms := self._platforms[image_id]:
+            self._platforms_by_id[image_id] = platforms
 
     async def _ask_managers(self, name: str) -> Copies | None:
         view = self._store.snapshot

@@ -27,6 +27,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
+from swarm_manager.relay.image_sources import Platforms
 from swarm_manager.relay.registries import require_image_for
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.deadline import time_left_s
@@ -43,6 +44,7 @@ class PinImages:
         self._store = store
         self._nodes = nodes
         self._has_session = has_session
+        self._platforms_by_id: Platforms = {}
         self._pending: dict[tuple[str, str], tuple[ImageFacts, asyncio.TimerHandle]] = {}  # by caller and request
 
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
@@ -66,7 +68,7 @@ class PinImages:
 
     def _take_facts(self, key: tuple[str, str]) -> ImageFacts:
         if key not in self._pending:
-            return ImageFacts(self._store, self._nodes, self._has_session)
+            return ImageFacts(self._store, self._nodes, self._has_session, self._platforms_by_id)
         facts, expiry = self._pending.pop(key)
         expiry.cancel()
         return facts
