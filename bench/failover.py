@@ -10,6 +10,7 @@ Killed     `manager`: our swarm-manager process; `daemon`: it together with the 
            again; the peer: the leader's dockerd, which is manager and worker in one
 Rounds     --rounds of the first, --daemon-rounds of the second, --peer-rounds of the peer (10 to 16 s each);
            --named-rounds of the second with the image's name in place of its id, for which all managers are asked
+Distance   --round-trip-ms puts that between all hosts, with 1 % loss
 Checked    the service exists once, and every manager takes part again before the next round
 """
 
@@ -28,6 +29,7 @@ from bench.docker_swarm import DockerSwarm
 from bench.figures import Check, Figure, Limit, Report
 from bench.raftswarm import DAEMON, Raftswarm, pids
 from bench.side import Side, managers, persistently, remove_wholly, wait_healthy
+from testbed.distance import Line, make_far
 from testbed.engine import SWARM_MODE_OPTIONS
 from testbed.host import Host
 
@@ -46,9 +48,13 @@ class Round:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    options = parser(__doc__, rounds=20, daemon_rounds=5, named_rounds=5, peer_rounds=3).parse_args(argv)
+    options = parser(__doc__, rounds=20, daemon_rounds=5, named_rounds=5, peer_rounds=3, round_trip_ms=0).parse_args(
+        argv
+    )
     report = Report("failover")
     with both_up(options.testbed) as (arena, ours, peer):
+        for host in arena.hosts if options.round_trip_ms else ():
+            make_far(arena.testbed.layout, host.name, Line(options.round_trip_ms / 2, jitter_ms=2, loss_percent=0.5))
         killed = [_ours(arena.image_id, ours, f"fm{n}", [], report) for n in range(options.rounds)]
         with_daemon = [_ours(arena.image_id, ours, f"fd{n}", [DAEMON], report) for n in range(options.daemon_rounds)]
         named = [_ours(IMAGE, ours, f"fn{n}", [DAEMON], report) for n in range(options.named_rounds)]
