@@ -186,6 +186,7 @@ class ClusterFacts(_message.Message):
     WEB_PORT_FIELD_NUMBER: _builtins.int
     PROXY_PORTS_FIELD_NUMBER: _builtins.int
     HAS_BACKUP_TARGETS_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     """of the manager that answers"""
     vxlan_port: _builtins.int
@@ -200,6 +201,8 @@ class ClusterFacts(_message.Message):
     web_port: _builtins.int
     """of the managers' web page; 0: it is off"""
     has_backup_targets: _builtins.bool
+    nodes: _builtins.int
+    """how many the cluster has; since 0.6"""
     @_builtins.property
     def subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of overlay networks"""
@@ -221,10 +224,11 @@ class ClusterFacts(_message.Message):
         web_port: _builtins.int = ...,
         proxy_ports: _abc.Iterable[_builtins.int] | None = ...,
         has_backup_targets: _builtins.bool = ...,
+        nodes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "has_backup_targets", b"has_backup_targets", "proxy_ports", b"proxy_ports", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port", "web_port", b"web_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "has_backup_targets", b"has_backup_targets", "nodes", b"nodes", "proxy_ports", b"proxy_ports", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port", "web_port", b"web_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -212,6 +212,7 @@ class DoctorRpcs:
             subnets=sorted(subnet for one in overlays for subnet in (one.subnet, one.ipv6_subnet) if subnet),
             data_path_address=own.status.address,
             has_backup_targets=bool(view.backup_targets),
+            nodes=len(view.nodes),
         )
 
 

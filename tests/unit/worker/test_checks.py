@@ -25,6 +25,7 @@ from swarm_api.security.identity import ROLE_WORKER
 from swarm_worker.config import Config
 from swarm_worker.doctor import system
 from swarm_worker.doctor.catalogue import examine
+from swarm_worker.doctor.distance import about_distance
 from swarm_worker.doctor.engine import engine_findings
 from swarm_worker.doctor.findings import Machine, Port
 from swarm_worker.doctor.network import about_holder, ports
@@ -296,3 +297,18 @@ def test_a_taken_web_port_keeps_no_manager_out() -> None:
         (taken,) = [check for check in ports(machine) if f"{web_port}/tcp is taken" in check.finding]
     assert taken.result == WARNING
     assert "--web-port" in taken.finding
+
+
+@pytest.mark.parametrize(
+    ("nodes", "most", "warns"), [(500, 1024, True), (40, 1024, False), (500, 65536, False), (500, 0, False)]
+)
+def test_the_default_table_of_neighbours_is_too_small_for_500_nodes(nodes: int, most: int, warns: bool) -> None:
+    assert any("gc_thresh3" in check.remedy for check in system.about_neighbours(nodes, most)) == warns
+
+
+@pytest.mark.parametrize(
+    ("round_trip_s", "is_manager", "warns"),
+    [(0.16, True, False), (0.4, True, True), (0.4, False, False), (0.8, False, True)],
+)
+def test_a_round_trip_near_the_bound_is_named(round_trip_s: float, is_manager: bool, warns: bool) -> None:
+    assert bool(list(about_distance("10.0.0.1:2377", round_trip_s, is_manager=is_manager))) == warns

@@ -27,6 +27,8 @@ _PROC = Path("/proc")
 _MODULE_FILES = Path("/lib/modules")
 _PROGRAMS = ("nft", "iptables", "ip")
 _BRIDGE_FILTER = "net.bridge.bridge-nf-call-iptables"
+_MOST_NEIGHBOURS = "net.ipv4.neigh.default.gc_thresh3"
+_NEIGHBOURS_PER_NODE = 4  # the machine, and a few tasks on it that this node's containers talk to
 _FULL_SHARE = 0.8  # of the table of tracked connections
 _LOW_MEMORY_BYTES = 256 * _MIB
 _FULL_DISK_BYTES, _LOW_DISK_BYTES = 16 * _MIB, 1024 * _MIB
@@ -107,7 +109,7 @@ def _install_modules(release: str) -> str:
     return install("--reinstall", f"linux-image-{release}")
 
 
-def sysctls(_: Machine) -> Findings:
+def sysctls(machine: Machine) -> Findings:
     """Whether packets of containers are forwarded and tracked."""
     forwarding = "net.ipv4.ip_forward"
     is_off = _sysctl(forwarding) != "1"
@@ -119,7 +121,22 @@ def sysctls(_: Machine) -> Findings:
             f"The kernel tracks {count} connections, and drops new ones at {most}.",
             f"sysctl -w net.netfilter.nf_conntrack_max={2 * most}",
         )
+    yield from about_neighbours(machine.cluster.nodes, int(_sysctl(_MOST_NEIGHBOURS) or 0))
     yield ok(f"The node turns on {forwarding} with its first network." if is_off else "Forwarding is on.")
+
+
+def about_neighbours(nodes: int, most: int) -> Findings:
+    """Whether the kernel's table of neighbours has room for the cluster. `most` is 0 where it cannot be read.
+
+    A node raises the limit with its first network, unless its kernel settings are read-only.
+    """
+    needed = _NEIGHBOURS_PER_NODE * nodes
+    if 0 < most < needed:
+        yield warning(
+            f"The kernel has room for {most} neighbours ({_MOST_NEIGHBOURS}), and drops packets to further ones. The "
+            f"machines and containers of {nodes} nodes can need {needed} or more.",
+            f"sysctl -w {_MOST_NEIGHBOURS}=65536 net.ipv4.neigh.default.gc_thresh2=32768",
+        )
 
 
 def _sysctl(name: str) -> str:

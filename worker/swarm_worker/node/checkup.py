@@ -4,6 +4,7 @@ import asyncio
 import secrets
 import select
 import socket
+import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
@@ -13,7 +14,7 @@ import grpc
 from swarm_api.addresses import join_address, raft_address, split_address
 from swarm_api.checks import check_list
 from swarm_api.client.access import Credentials, Endpoint
-from swarm_api.client.probe import ProbeOutcome, probe
+from swarm_api.client.probe import ProbeOutcome, probe, quickest
 from swarm_api.defaults import API_PORT, SYSTEMD_UNIT, WIREGUARD_PORT
 from swarm_api.doctor_pb2 import Check, CheckList, PrepareJoinRequest
 from swarm_api.doctor_pb2_grpc import DoctorStub
@@ -27,6 +28,7 @@ from swarm_api.trace_pb2 import Probe
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import about, examine
 from swarm_worker.doctor.datagrams import ProbeReceiver, send_probes
+from swarm_worker.doctor.distance import about_distance
 from swarm_worker.doctor.findings import Findings, Machine, failure, listed, ok, warning
 from swarm_worker.doctor.system import clock_before_certificate, synchronization
 from swarm_worker.errors import CallError, JoinError, StateError
@@ -39,6 +41,7 @@ from swarm_worker.node.preflight import joiner, machine_at
 from swarm_worker.node.storage import NodeStore
 
 _TRAVEL_S = 1.5  # for probes that were sent
+_HANDSHAKES = 3
 _ORDER_S = 8.0  # for those that a manager was only asked for
 
 
@@ -133,7 +136,15 @@ def _managers(identity: NodeIdentity) -> Findings:
         if found.outcome is not ProbeOutcome.ANSWERS:
             detail = f" ({found.detail})" if found.detail and found.outcome.is_final else ""
             yield failure(f"The manager at {address} {found.outcome.value}{detail}: run 'swarm-cli doctor' there, too.")
+        elif round_trip_s := _round_trip_s(dial_address(identity.node, address)):
+            yield from about_distance(address, round_trip_s, is_manager=identity.node.is_manager)
     yield ok(f"This node is admitted at {listed(addresses)}.")
+
+
+def _round_trip_s(address: str) -> float | None:
+    """Return the quickest of a few TCP handshakes: a lost packet or a busy moment is no distance."""
+    handshakes = (quickest([address], time.monotonic() + join.CONNECT_S) for _ in range(_HANDSHAKES))
+    return min((found.connect_s for found in handshakes if found), default=None)
 
 
 async def _daemon(config: Config) -> Check:
