@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 from swarm_api import volumes_pb2 as swarm__api_dot_volumes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_backups.proto\x12\x08swarm.v1\x1a\x17swarm_api/volumes.proto\"\x95\x03\n\x10ResticRepository\x12+\n\x02s3\x18\x01 \x01(\x0b\x32\x1d.swarm.v1.ResticRepository.S3H\x00\x12/\n\x04sftp\x18\x02 \x01(\x0b\x32\x1f.swarm.v1.ResticRepository.SftpH\x00\x12\x10\n\x06\x66older\x18\x03 \x01(\tH\x00\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x10\n\x08password\x18\x05 \x01(\t\x12\x11\n\tread_only\x18P \x01(\x08\x1ak\n\x02S3\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\t\x12\x15\n\raccess_key_id\x18\x03 \x01(\t\x12\x19\n\x11secret_access_key\x18\x04 \x01(\t\x12\x16\n\x0e\x63\x61_certificate\x18\x05 \x01(\t\x1ag\n\x04Sftp\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06\x66older\x18\x04 \x01(\t\x12\x13\n\x0bprivate_key\x18\x05 \x01(\t\x12\x10\n\x08host_key\x18\x06 \x01(\tB\x08\n\x06target\"U\n\x0bTaskCommand\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\r\x12\x0b\n\x03\x65nv\x18\n \x03(\t\"\xd1\x02\n\x14StoreSnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12\x0e\n\x06volume\x18\x03 \x01(\t\x12#\n\x04\x64ump\x18\x04 \x01(\x0b\x32\x15.swarm.v1.TaskCommand\x12%\n\x06\x62\x65\x66ore\x18\x05 \x03(\x0b\x32\x15.swarm.v1.TaskCommand\x12$\n\x05\x61\x66ter\x18\x06 \x03(\x0b\x32\x15.swarm.v1.TaskCommand\x12\x16\n\x0epause_task_ids\x18\x07 \x03(\t\x12\x0c\n\x04live\x18\x08 \x01(\x08\x12\x0f\n\x07\x64\x61ta_id\x18\t \x01(\t\x12\x12\n\ncluster_id\x18\n \x01(\t\x12\x30\n\x08together\x18\x0b \x03(\x0b\x32\x1e.swarm.v1.StoreSnapshotRequest\"\xc3\x01\n\x0eStoredSnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07is_dump\x18\x04 \x01(\x08\x12\x15\n\rchanged_files\x18\x05 \x01(\x04\x12\x16\n\x0evanished_files\x18\x06 \x01(\x04\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12*\n\x08together\x18\x08 \x03(\x0b\x32\x18.swarm.v1.StoredSnapshot\"\xda\x01\n\x16RestoreSnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\x12\x0e\n\x06volume\x18\x04 \x01(\t\x12\x0f\n\x07replace\x18\x05 \x01(\x08\x12\x12\n\nprivileged\x18\x06 \x01(\x08\x12#\n\x04load\x18\x07 \x01(\x0b\x32\x15.swarm.v1.TaskCommand\"\x7f\n\x15VerifySnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\"\xa6\x01\n\x13ReadSnapshotRequest\x12.\n\nrepository\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x02 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\x12\x0c\n\x04path\x18\x03 \x01(\x0c\x12\x14\n\x0cwithout_data\x18\x04 \x01(\x08\x12\x0f\n\x07taken_s\x18\x05 \x01(\x03\"g\n\x10SnapshotProgress\x12\x12\n\ndone_bytes\x18\x01 \x01(\x04\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot2\xcf\x02\n\x0bNodeBackups\x12M\n\rStoreSnapshot\x12\x1e.swarm.v1.StoreSnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12Q\n\x0fRestoreSnapshot\x12 .swarm.v1.RestoreSnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12O\n\x0eVerifySnapshot\x12\x1f.swarm.v1.VerifySnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12M\n\x0cReadSnapshot\x12\x1d.swarm.v1.ReadSnapshotRequest\x1a\x1c.swarm.v1.ReadBackupResponse0\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_backups.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\x1a\x17swarm_api/volumes.proto\"\x95\x03\n\x10ResticRepository\x12+\n\x02s3\x18\x01 \x01(\x0b\x32\x1d.swarm.v1.ResticRepository.S3H\x00\x12/\n\x04sftp\x18\x02 \x01(\x0b\x32\x1f.swarm.v1.ResticRepository.SftpH\x00\x12\x10\n\x06\x66older\x18\x03 \x01(\tH\x00\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x10\n\x08password\x18\x05 \x01(\t\x12\x11\n\tread_only\x18P \x01(\x08\x1ak\n\x02S3\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\t\x12\x15\n\raccess_key_id\x18\x03 \x01(\t\x12\x19\n\x11secret_access_key\x18\x04 \x01(\t\x12\x16\n\x0e\x63\x61_certificate\x18\x05 \x01(\t\x1ag\n\x04Sftp\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06\x66older\x18\x04 \x01(\t\x12\x13\n\x0bprivate_key\x18\x05 \x01(\t\x12\x10\n\x08host_key\x18\x06 \x01(\tB\x08\n\x06target\"U\n\x0bTaskCommand\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\r\x12\x0b\n\x03\x65nv\x18\n \x03(\t\"\xd1\x02\n\x14StoreSnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12\x0e\n\x06volume\x18\x03 \x01(\t\x12#\n\x04\x64ump\x18\x04 \x01(\x0b\x32\x15.swarm.v1.TaskCommand\x12%\n\x06\x62\x65\x66ore\x18\x05 \x03(\x0b\x32\x15.swarm.v1.TaskCommand\x12$\n\x05\x61\x66ter\x18\x06 \x03(\x0b\x32\x15.swarm.v1.TaskCommand\x12\x16\n\x0epause_task_ids\x18\x07 \x03(\t\x12\x0c\n\x04live\x18\x08 \x01(\x08\x12\x0f\n\x07\x64\x61ta_id\x18\t \x01(\t\x12\x12\n\ncluster_id\x18\n \x01(\t\x12\x30\n\x08together\x18\x0b \x03(\x0b\x32\x1e.swarm.v1.StoreSnapshotRequest\"\xef\x01\n\x0eStoredSnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07is_dump\x18\x04 \x01(\x08\x12\x15\n\rchanged_files\x18\x05 \x01(\x04\x12\x16\n\x0evanished_files\x18\x06 \x01(\x04\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12*\n\x08together\x18\x08 \x03(\x0b\x32\x18.swarm.v1.StoredSnapshot\x12*\n\x0cother_folder\x18\x84\x0c \x01(\x0b\x32\x13.swarm.v1.FoundData\"\xda\x01\n\x16RestoreSnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\x12\x0e\n\x06volume\x18\x04 \x01(\t\x12\x0f\n\x07replace\x18\x05 \x01(\x08\x12\x12\n\nprivileged\x18\x06 \x01(\x08\x12#\n\x04load\x18\x07 \x01(\x0b\x32\x15.swarm.v1.TaskCommand\"\x7f\n\x15VerifySnapshotRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12.\n\nrepository\x18\x02 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\"\xa6\x01\n\x13ReadSnapshotRequest\x12.\n\nrepository\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12*\n\x08snapshot\x18\x02 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot\x12\x0c\n\x04path\x18\x03 \x01(\x0c\x12\x14\n\x0cwithout_data\x18\x04 \x01(\x08\x12\x0f\n\x07taken_s\x18\x05 \x01(\x03\"g\n\x10SnapshotProgress\x12\x12\n\ndone_bytes\x18\x01 \x01(\x04\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12*\n\x08snapshot\x18\x03 \x01(\x0b\x32\x18.swarm.v1.StoredSnapshot2\xcf\x02\n\x0bNodeBackups\x12M\n\rStoreSnapshot\x12\x1e.swarm.v1.StoreSnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12Q\n\x0fRestoreSnapshot\x12 .swarm.v1.RestoreSnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12O\n\x0eVerifySnapshot\x12\x1f.swarm.v1.VerifySnapshotRequest\x1a\x1a.swarm.v1.SnapshotProgress0\x01\x12M\n\x0cReadSnapshot\x12\x1d.swarm.v1.ReadSnapshotRequest\x1a\x1c.swarm.v1.ReadBackupResponse0\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,26 +34,26 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.node_backups_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
-  _globals['_RESTICREPOSITORY']._serialized_start=68
-  _globals['_RESTICREPOSITORY']._serialized_end=473
-  _globals['_RESTICREPOSITORY_S3']._serialized_start=251
-  _globals['_RESTICREPOSITORY_S3']._serialized_end=358
-  _globals['_RESTICREPOSITORY_SFTP']._serialized_start=360
-  _globals['_RESTICREPOSITORY_SFTP']._serialized_end=463
-  _globals['_TASKCOMMAND']._serialized_start=475
-  _globals['_TASKCOMMAND']._serialized_end=560
-  _globals['_STORESNAPSHOTREQUEST']._serialized_start=563
-  _globals['_STORESNAPSHOTREQUEST']._serialized_end=900
-  _globals['_STOREDSNAPSHOT']._serialized_start=903
-  _globals['_STOREDSNAPSHOT']._serialized_end=1098
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=1101
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=1319
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=1321
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=1448
-  _globals['_READSNAPSHOTREQUEST']._serialized_start=1451
-  _globals['_READSNAPSHOTREQUEST']._serialized_end=1617
-  _globals['_SNAPSHOTPROGRESS']._serialized_start=1619
-  _globals['_SNAPSHOTPROGRESS']._serialized_end=1722
-  _globals['_NODEBACKUPS']._serialized_start=1725
-  _globals['_NODEBACKUPS']._serialized_end=2060
+  _globals['_RESTICREPOSITORY']._serialized_start=91
+  _globals['_RESTICREPOSITORY']._serialized_end=496
+  _globals['_RESTICREPOSITORY_S3']._serialized_start=274
+  _globals['_RESTICREPOSITORY_S3']._serialized_end=381
+  _globals['_RESTICREPOSITORY_SFTP']._serialized_start=383
+  _globals['_RESTICREPOSITORY_SFTP']._serialized_end=486
+  _globals['_TASKCOMMAND']._serialized_start=498
+  _globals['_TASKCOMMAND']._serialized_end=583
+  _globals['_STORESNAPSHOTREQUEST']._serialized_start=586
+  _globals['_STORESNAPSHOTREQUEST']._serialized_end=923
+  _globals['_STOREDSNAPSHOT']._serialized_start=926
+  _globals['_STOREDSNAPSHOT']._serialized_end=1165
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=1168
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=1386
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=1388
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=1515
+  _globals['_READSNAPSHOTREQUEST']._serialized_start=1518
+  _globals['_READSNAPSHOTREQUEST']._serialized_end=1684
+  _globals['_SNAPSHOTPROGRESS']._serialized_start=1686
+  _globals['_SNAPSHOTPROGRESS']._serialized_end=1789
+  _globals['_NODEBACKUPS']._serialized_start=1792
+  _globals['_NODEBACKUPS']._serialized_end=2127
 # @@protoc_insertion_point(module_scope)

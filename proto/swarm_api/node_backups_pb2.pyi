@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -246,6 +247,7 @@ class StoredSnapshot(_message.Message):
     VANISHED_FILES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     TOGETHER_FIELD_NUMBER: _builtins.int
+    OTHER_FOLDER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """restic's short one, of 8 digits"""
     size_bytes: _builtins.int
@@ -265,6 +267,10 @@ class StoredSnapshot(_message.Message):
     def together(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredSnapshot]:
         """one for each of StoreSnapshotRequest.together"""
 
+    @_builtins.property
+    def other_folder(self) -> _types_pb2.FoundData:
+        """the folder that was read, if it is not that of `data_id`; since 0.6"""
+
     def __init__(
         self,
         *,
@@ -276,10 +282,11 @@ class StoredSnapshot(_message.Message):
         vanished_files: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         together: _abc.Iterable[Global___StoredSnapshot] | None = ...,
+        other_folder: _types_pb2.FoundData | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["other_folder", b"other_folder"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "size_bytes", b"size_bytes", "together", b"together", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "other_folder", b"other_folder", "size_bytes", b"size_bytes", "together", b"together", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,7 +17,7 @@ from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, Store
 from swarm_api.restic.errors import ResticError
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
-from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason
+from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, FoundData
 
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
 from swarm_manager.core.backups.doubts import note_doubts
@@ -33,6 +33,7 @@ from swarm_manager.core.backups.runs import fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
 from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked, charged
+from swarm_manager.core.orchestrate.volumes.data_search import answered
 from swarm_manager.core.overview.backup_sources import source_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -137,10 +138,25 @@ class BackupJob:
                 stored = await anext(snapshots, StoredSnapshot())
                 self._records[series.id] = self._record(series, target, request, stored, taken_s)
                 self._records[series.id].MergeFrom(sources[series.id])
+                if stored.HasField("other_folder"):
+                    await self._note_other_folder(series, stored.other_folder)
         self.stopped = set()
         self.wake()
         for series, target in zip(self.group, targets, strict=True):
             await self._confirm(series, target)
+
+    async def _note_other_folder(self, series: BackupSeries, found: FoundData) -> None:
+        """Mark the backup with the folder that was read. A disk can be unmounted while its tasks keep their files."""
+        record = self._records[series.id]
+        if record.copy.id:
+            record.copy.id = found.id[:MAX_PROBLEM_LENGTH]
+        found.name = name_of(series)
+
+        def note(view: View, changes: ChangeSetBuilder) -> None:
+            for volume in answered(view, self._node_id, [found]) if self._node_id in view.nodes else ():
+                changes.update(volume)
+
+        await commit(self.store, self.term, note)
 
     async def _confirm(self, series: BackupSeries, target: BackupTarget) -> None:
         """Refuse a snapshot that only its node sees."""

@@ -7,8 +7,10 @@ from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_TARGET, VOLUME
-from swarm_api.types_pb2 import TASK_STATE_FAILED
+from swarm_api.objects_pb2 import Volume
+from swarm_api.types_pb2 import PATH_KIND_LOCAL, TASK_STATE_FAILED, FoundData
 from swarm_manager.core.backups.checks import is_check_due, series_plan
+from swarm_manager.core.overview.folders import folder_problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.http.cluster import _backup_metrics
 
@@ -139,6 +141,22 @@ def test_other_data_are_doubtful_until_a_good_backup_is_restored(shop, swarm):
     assert swarm("backups", "run").err == ""
     replace_data(shop)
     assert "other data" in swarm("backups", "run").err
+
+
+def test_a_backup_of_the_folder_below_a_missing_mount_is_doubtful(shop, cluster, swarm):
+    mount = "{type: bind, source: /srv/db, target: /data, bind: {create_host_path: true}, x-backup: {keep: 1}}"
+    shop.path.write_text(f"services:\n  db: {{image: db, volumes: [{mount}]}}\n")
+    assert swarm("stack", "deploy", "-c", str(shop.path), "shop").code == 0
+    folder = copy_of(cluster.get(VOLUME, "/srv/db"))
+    folder.data[0].MergeFrom(Volume.NodeData(state="STATE_PRESENT", id="disk", path_kind=PATH_KIND_LOCAL))
+    cluster.put(folder)
+    assert swarm("backups", "run").err == ""
+    shop.stored["other_folder"] = FoundData(id="below", path_kind=PATH_KIND_LOCAL)
+    assert "other data" in swarm("backups", "run").err
+    assert "folder_replaced" in [problem.kind for problem, _ in folder_problems(cluster.core.snapshot)]
+    shop.stored["other_folder"] = FoundData(id="disk", path_kind=PATH_KIND_LOCAL)
+    assert swarm("backups", "run").err == ""
+    assert not list(folder_problems(cluster.core.snapshot))
 
 
 def test_files_in_place_of_a_dump_are_restored_only_on_purpose(shop, swarm):

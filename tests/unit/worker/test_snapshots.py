@@ -19,6 +19,7 @@ from swarm_api.node_backups_pb2 import (
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic, commit
 from swarm_worker.tasks.runtime import EngineError
+from swarm_worker.volumes.identity import identify_folder
 from swarm_worker.volumes.prefetch import _SERIAL_VERSION, MIN_BYTES, fetching
 
 from tests.snapshots import completed, needs_restic, new_repository
@@ -122,6 +123,12 @@ async def test_other_data_than_the_clusters_are_refused(backups: Backups, tmp_pa
     for path, why in refused.items():
         with pytest.raises(EngineError, match=why):
             await backups.restore(StoredSnapshot(), path, replace=True)
+
+
+async def test_a_snapshot_says_when_it_is_of_another_folder(backups: Backups, tmp_path: Path) -> None:
+    folder = backups.data.rename(tmp_path / "folder")
+    stored = await backups.store(folder, data_id="that of a disk", cluster_id="c")
+    assert stored.other_folder.id == identify_folder(str(folder)).id
 
 
 @pytest.mark.soak

@@ -29,6 +29,7 @@ from swarm_api.restic.process import Process
 from swarm_api.restic.repository import Restic, commit
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.types_pb2 import FoundData
 from swarm_api.volumes_pb2 import ReadBackupResponse, RestoreVolumeRequest
 
 from swarm_worker.engine.calls import system
@@ -133,7 +134,8 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> StoredSnapshot:
         """Give restic the files, and return what is known of their snapshot so far."""
-        name, folder = request.volume, await self._known_folder(request)
+        name = request.volume
+        folder, other = await self._known_folder(request)
         await asyncio.to_thread(refuse_half_swapped, folder)
         with opened(bytes(folder), os.O_PATH) as handle:
             try:
@@ -141,20 +143,26 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
             except ChangedError as error:
                 raise RefusedError(f"Volume {name} changed while it was read; stop what else writes to it.") from error
             await self._refuse_replaced(name, folder, handle)
-        return StoredSnapshot(changed_files=changes.changed, vanished_files=changes.vanished)
+        return StoredSnapshot(changed_files=changes.changed, vanished_files=changes.vanished, other_folder=other)
 
-    async def _known_folder(self, request: StoreSnapshotRequest) -> Path:
-        """Refuse other data than the cluster's: their backups would push the good ones out."""
+    async def _known_folder(self, request: StoreSnapshotRequest) -> tuple[Path, FoundData | None]:
+        """Return the folder, and what it is if a path has another one than the cluster knows.
+
+        Other data than the cluster's are refused otherwise: their backups would push the good ones out.
+        """
         name, is_path, is_same = request.volume, request.volume.startswith("/"), False
+        other = None
         if request.data_id:
             found = await self._identify(name, request.cluster_id)
             is_same = found.id == request.data_id
             may_differ = NO_IDENTITY in (found.id, request.data_id) or (is_path and not found.is_empty)
             if not found.id or not (is_same or may_differ):
                 raise NotFoundError(f"The data of {name} were deleted or replaced on their node; restore them.")
+            if not is_same and NO_IDENTITY not in (found.id, request.data_id):
+                other = found
         if is_path:
-            return await asyncio.to_thread(data_folder, name, self._paths.state_dir, follows_links=is_same)
-        return (await self._volume(name)).folder
+            return await asyncio.to_thread(data_folder, name, self._paths.state_dir, follows_links=is_same), other
+        return (await self._volume(name)).folder, None
 
     # Restoring
 
