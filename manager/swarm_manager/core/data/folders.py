@@ -24,6 +24,7 @@ from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_cl
 from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine, records_of
 from swarm_manager.core.data.mounts import kept_folder, machine_paths, makes_folder
 from swarm_manager.core.data.replaced_folders import is_scratch
+from swarm_manager.core.data.silent_engines import has_lost_engine
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.node_resources import DRAINED
 from swarm_manager.core.state.objects import is_live
@@ -133,10 +134,11 @@ def _holding_copies(view: View, folder: Volume) -> list[Copy]:
 
 
 def is_left_behind(view: View, folder: Volume, copy: Copy) -> bool:
-    """Say whether the copy is scratch on a node that is down or drained, so that its tasks go on elsewhere."""
+    """Say whether the copy is scratch on a node that runs no tasks, so that its tasks go on elsewhere."""
     if not copy.is_temporary:
         return False
-    is_closed = view.node_is_gone(copy.node_id) or view.facts[copy.node_id].refusal == DRAINED
+    is_lost = view.node_is_gone(copy.node_id) or has_lost_engine(view, copy.node_id)
+    is_closed = is_lost or view.facts[copy.node_id].refusal == DRAINED
     return is_closed and is_scratch(view, folder, copy)
 
 

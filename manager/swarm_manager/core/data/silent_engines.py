@@ -4,14 +4,18 @@ Such a node can neither start nor stop a container. Unlike a lost node, it still
 task's process ends.
 """
 
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec._first_start import may_get_data, works_on_local_data
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_STARTING
 
-from swarm_manager.core.state.objects import is_serving, names_an_address
+from swarm_manager.core.data.copies import copy_on, records_of
+from swarm_manager.core.data.replaced_folders import is_scratch
+from swarm_manager.core.state.objects import copy_of, is_serving, names_an_address
 from swarm_manager.core.state.snapshot import View
 
 
@@ -28,7 +32,7 @@ def has_lost_engine(view: View, node_id: str) -> bool:
 
 def is_lost_with_engine(view: View, task: Task) -> bool:
     """Say whether the task is to be replaced, although its engine cannot stop it."""
-    return has_lost_engine(view, task.node_id) and not _must_end_first(task)
+    return has_lost_engine(view, task.node_id) and not _must_end_first(_without_scratch(view, task))
 
 
 def serves_without_engine(view: View, task: Task) -> bool:
@@ -39,6 +43,22 @@ def serves_without_engine(view: View, task: Task) -> bool:
 def is_beyond_control(view: View, task: Task) -> bool:
     """Say whether the task is lost with its node or its engine, so that nothing waits for its end."""
     return view.node_is_gone(task.node_id) or is_lost_with_engine(view, task)
+
+
+def _without_scratch(view: View, task: Task) -> Task:
+    """Return the task as it would be without the folders that its successor does not need."""
+    mounts = task.spec.container.mounts
+    folders = (folder for mount in mounts for folder in records_of(view, mount))
+    copies = ((folder, copy_on(folder, task.node_id)) for folder in folders)
+    scratch = {name_of(folder) for folder, copy in copies if copy is not None and is_scratch(view, folder, copy)}
+    if not scratch:
+        return task
+    bare = copy_of(task)
+    bare.ClearField("data")
+    bare.data.extend(data for data in task.data if data.name not in scratch)
+    bare.spec.container.ClearField("mounts")
+    bare.spec.container.mounts.extend(mount for mount in mounts if data_folder(mount) not in scratch)
+    return bare
 
 
 def _must_end_first(task: Task) -> bool:

@@ -32,6 +32,7 @@ from swarm_worker.volumes.file_systems import is_temporary
 from swarm_worker.volumes.identity import identify_folder, identify_volume
 
 from tests.unit.core.simulated import FakeWorker, SimulatedCluster, service_spec
+from tests.unit.orchestrate.slots.test_silent_engines import set_engine
 
 
 class Worker(FakeWorker):
@@ -339,7 +340,7 @@ def test_no_task_waits_for_an_emptied_scratch_folder(tmp_path: Path, was_tempora
 
 
 @pytest.mark.parametrize("is_temporary", [False, True])
-@pytest.mark.parametrize("event", ["lose", "drain"])
+@pytest.mark.parametrize("event", ["lose", "drain", "hang"])
 def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: str, is_temporary: bool) -> None:
     cluster = Machines(tmp_path, "0.6")
     cluster.n1.is_temporary = is_temporary
@@ -347,12 +348,15 @@ def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: st
     cluster.join("n2")
     if event == "lose":
         cluster.lose("n1")
-    else:
+    elif event == "drain":
         cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    else:
+        set_engine(cluster, "Docker does not answer.")
     cluster.run(60)
     elsewhere = [list(task.folders_to_make) for task in cluster.running("db") if task.node_id == "n2"]
     assert elsewhere == ([["/srv/db"]] if is_temporary else [])
     assert any(cluster.n1.files("/srv/db").iterdir())
+    assert [copy.node_id for copy in cluster.volume().data] == (["n2"] if is_temporary else ["n1"])
 
 
 def test_which_paths_a_boot_may_empty() -> None:

@@ -36,6 +36,7 @@ from swarm_manager.core.data.copies import Copy, checks_data, copy_on, holds_dat
 from swarm_manager.core.data.folders import held_folders, holds_slots, is_tied, recorded_nodes, untie
 from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, pin_policies, writes_of
 from swarm_manager.core.data.mounts import bound_paths, has_local_data, machine_paths
+from swarm_manager.core.data.replaced_folders import is_scratch
 from swarm_manager.core.orchestrate.slot_data.late_writes import precedence, replace_successors, was_succeeded
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, created_ns, slot_key
@@ -133,6 +134,7 @@ def _note_gaps(folder: Volume, service: str) -> None:
 def _tend(txn: PlanningTransaction, service: Service, folder: Volume, source: str, keeping: Keeping) -> None:
     """Change the service's claims on a folder as far as that needs no report of a write."""
     name = name_of(service)
+    _follow_scratch(txn, service, folder)
     has_backups = keeping.has_backups and checks_data(txn)
     lasting = {copy.node_id for copy in folder.data if has_backups or (copy.is_written and not keeping.any_node)}
     for copy in [copy for copy in folder.data if copy.node_id not in lasting]:
@@ -143,6 +145,21 @@ def _tend(txn: PlanningTransaction, service: Service, folder: Volume, source: st
         _inherit_ties(txn, service, folder, lasting)
     if has_backups:
         _tie_started_slots(txn, service, folder)
+
+
+def _follow_scratch(txn: PlanningTransaction, service: Service, folder: Volume) -> None:
+    """Record a scratch folder where the service's tasks have made it again, once none is left with the old one."""
+    name = name_of(service)
+    for copy in [copy for copy in folder.data if name in services_of(copy) and is_scratch(txn, folder, copy)]:
+        wanted = [task for task in txn.tasks_of_service(service.id).values() if is_wanted(task) and is_live(task)]
+        have_left = all(task.node_id != copy.node_id and has_started(task) for task in wanted)
+        if not (have_left and any(name_of(folder) in task.folders_to_make for task in wanted)):
+            continue
+        was_placed = has_claim(copy, Claim(name))
+        for task in wanted:
+            claim = Claim(name) if was_placed else Claim(name, task.slot)
+            _claim(txn, folder, task.node_id, claim)
+        folder.data.remove(copy)
 
 
 def _bring_reader_home(txn: PlanningTransaction, service: Service) -> None:
