@@ -45,6 +45,11 @@ class NodePaths:
         return self.state_dir / "node"
 
     @property
+    def copy_mark(self) -> Path:
+        """Exists on a copy of a node's machine, and has the original's address."""
+        return self.node_dir / "copy-of"
+
+    @property
     def manager_dir(self) -> Path:
         """All data of this node's manager."""
         return self.state_dir / "manager"

@@ -206,6 +206,13 @@ def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker:
         node = None
     except NodeFileError as error:
         raise AccessError(f"{error}: this node must leave and join again.") from error
+    if node is not None and not addresses and paths.copy_mark.exists():
+        if may_be_worker:
+            return None
+        raise AccessError(
+            "This machine is a copy of a node and no part of the cluster: run this on the original, or make it a new "
+            "node with 'swarm-cli leave' and 'swarm-cli join'."
+        )
     endpoints = []
     is_restarting = node is not None and node.is_manager and not paths.manager_socket.exists()
     if not addresses and (is_restarting or os.access(paths.manager_socket, os.R_OK | os.W_OK)):

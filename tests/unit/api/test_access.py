@@ -171,3 +171,10 @@ def test_what_is_not_an_address(text: str) -> None:
 
 def test_addresses_keep_their_order_and_come_once() -> None:
     assert parse_addresses(["b, a:1", "b:2377", "[::1]:5"]) == ("b:2377", "a:1", "[::1]:5")
+
+
+def test_on_a_copy_of_a_manager_the_error_says_so(tmp_path: Path, environ: dict[str, str]) -> None:
+    make_node(tmp_path, "swarm-manager", ["10.0.0.2:2377"])
+    (tmp_path / "state" / "node" / "copy-of").write_text("10.0.0.1")
+    with pytest.raises(AccessError, match="is a copy of a node"):
+        find_access(environ=environ)

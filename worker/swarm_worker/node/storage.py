@@ -17,7 +17,7 @@ class NodeStore:
     def __init__(self, state_dir: Path) -> None:
         self._paths = NodePaths(state_dir)
         self.node_dir = self._paths.node_dir
-        self._copy_mark = self.node_dir / "copy-of"
+        self._copy_mark = self._paths.copy_mark
 
     def load_node(self) -> NodeFile | None:
         """Who this node is; None when the machine is not a node. StateError when the file is damaged."""
