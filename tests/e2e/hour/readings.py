@@ -22,7 +22,12 @@ _FOLDERS = {
 
 def read(host: Host) -> dict[str, int]:
     """Return all figures of a node."""
-    return {**_processes(host), **_network(host), **_firewall(host), **_engine(host), **_disk(host), **_metrics(host)}
+    return {**read_without_engine(host), **_engine(host), **_disk(host), **_metrics(host)}
+
+
+def read_without_engine(host: Host) -> dict[str, int]:
+    """Return what its kernel says of its processes and its network."""
+    return {**_processes(host), **_network(host), **_firewall(host)}
 
 
 def daemons(host: Host) -> dict[str, list[int]]:

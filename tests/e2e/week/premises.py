@@ -34,6 +34,8 @@ class Container:
 class Premises:
     """New managers with stand-ins for the shop's public images, a folder as backup target, and a host outside."""
 
+    init_flags: tuple[str, ...] = ()
+
     def __init__(self, testbed: Testbed, folder: Path, nodes: int = 3, managers: int = 3) -> None:
         self.testbed = testbed
         self.folder = folder
@@ -41,7 +43,7 @@ class Premises:
         *self.hosts, self.outside = self._new_hosts(nodes, _IMAGES)
         self._name_stand_ins(self.hosts)
         self.swarm = Swarm(self.hosts, managers)
-        self.swarm.form()
+        self.swarm.form(*self.init_flags)
         self.swarm.cli("cluster", "update", "--node-down-after", "15s")  # a busy machine is no lost one
         self._add_backup_target()
 
