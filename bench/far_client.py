@@ -74,7 +74,7 @@ class Laptop:
         began = time.monotonic()
         result = self.run(line)
         took_s = time.monotonic() - began
-        print(f"  {line}: {took_s:.1f} s, {result.stderr[-200:]!r}", file=sys.stderr, flush=True)
+        print(f"  {line}: {took_s:.1f} s {_error_of(result)}", file=sys.stderr, flush=True)
         return Done(result, took_s, self.host.sent_bytes() - before_bytes)
 
 
@@ -111,12 +111,12 @@ def _transfer(layout: Layout, laptop: Laptop, megabytes: int, kbit: int, report:
         floor_s = 8 * size_bytes / (1000 * kbit)
         report.figures.append(Figure(what, "s", [done.took_s], [floor_s] if size_bytes else [], "the line"))
         report.figures.append(Figure(f"{what}: sent", "kB", [done.sent_bytes / 1000]))
-        report.checks.append(Check(f"{what} succeeds", done.result.returncode == 0, done.result.stderr[-200:]))
+        report.checks.append(Check(f"{what} succeeds", done.result.returncode == 0, _error_of(done.result)))
         return done
 
     def compare(path: str, sent: bytes) -> None:
         seen = laptop.run(f"exec -T web sha256sum {path}").stdout
-        report.checks.append(Check(f"{path} has arrived", hashlib.sha256(sent).hexdigest() in seen, seen))
+        report.checks.append(Check(f"{path} has arrived", hashlib.sha256(sent).hexdigest() in seen, seen[:16]))
 
     chance = random.Random(1)
     pictures = [chance.randbytes(1_000_000) for _ in range(megabytes)]
@@ -124,7 +124,7 @@ def _transfer(layout: Layout, laptop: Laptop, megabytes: int, kbit: int, report:
         (laptop.project / f"site/{number}.jpg").write_bytes(picture)
     make_far(layout, laptop.host.name, Line(40, jitter_ms=2, upload_mbit=kbit / 1000))
     first = send("up", f"up with {megabytes} MB", 1_000_000 * megabytes)
-    report.checks.append(Check("it shows its progress", "Sent " in first.result.stderr, first.result.stderr[:100]))
+    report.checks.append(Check("it shows its progress", "Sent " in first.result.stderr, ""))
     send("up", "the same up again", 0)
     (laptop.project / "site/0.html").write_text("a new page, which moves all later files in their archive")
     send("up", "up with one more file", 0)
@@ -133,10 +133,15 @@ def _transfer(layout: Layout, laptop: Laptop, megabytes: int, kbit: int, report:
     data = chance.randbytes(_STREAM_BYTES)
     _write_inputs(laptop.project, data)
     send("secret create key key", "a secret", 500_000)
-    send("build -f built.yaml", "a build", len(data))
+    build = send("build -f built.yaml", "a build", len(data))
+    report.checks.append(Check("it shows its progress", "of the context" in build.result.stderr, ""))
     send("cp image/data web:/data/copied", "a copy", len(data))
     compare("/data/copied", data)
     send("volume restore --node n1 restored data.tar.gz", "a restore", len(data))
+
+
+def _error_of(result: subprocess.CompletedProcess[str]) -> str:
+    return result.stderr.strip().rpartition("\n")[2] if result.returncode else ""
 
 
 def _write_inputs(project: Path, data: bytes) -> None:

@@ -12,6 +12,7 @@ from swarm_api.containers_pb2 import PathStat
 from swarm_cli.actions.process import choose_task, get_task
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.local.archives import Place, local_place, packed, pass_on, placed, read_stdin, top_entry, unpack
+from swarm_cli.render.transfer import with_progress
 from swarm_cli.session import current
 
 _MAX_LINKS = 20
@@ -76,7 +77,8 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
     own_name = top_entry(path)
     if own_name == "." and Place(path).parts[1] != ".":
         path = "/."  # the engine's archive of "/" has absolute names
-    found, chunks = containers.get_archive(task_id, path)
+    found, archive = containers.get_archive(task_id, path)
+    chunks = with_progress(archive, "Received", len)
     if target == "-":
         pass_on(chunks, sys.stdout.buffer.write)
         return
@@ -94,14 +96,15 @@ def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: boo
     if path == "-":
         if not place.is_folder:
             raise InputError(f"{name}:{target} must be a folder to extract an archive in it.")
-        containers.put_archive(task_id, place.path, read_stdin())
+        containers.put_archive(task_id, place.path, with_progress(read_stdin(), "Sent", len))
         return
     source = local_place(path)
     if not source.exists:
         raise InputError(f"Cannot copy {path}: no such file or directory on this machine.")
     folder, new_name = placed(source, place)
     top = new_name or top_entry(posixpath.join(Path.cwd(), path))  # an entry named ".." would lead out of the folder
-    containers.put_archive(task_id, folder, packed(path, top, follow=follow, keep_owner=keep_owner))
+    archive = packed(path, top, follow=follow, keep_owner=keep_owner)
+    containers.put_archive(task_id, folder, with_progress(archive, "Sent", len))
 
 
 def _resolved(task_id: str, path: str) -> tuple[str, PathStat | None]:

@@ -18,7 +18,7 @@ from swarm_api.releases import Release
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, write_archive
 from swarm_api.types_pb2 import Annotations
-from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
+from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, VolumeChunk
 
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
@@ -39,6 +39,7 @@ from swarm_cli.local.consent import ask
 from swarm_cli.local.new_file import new_file
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo, warn
+from swarm_cli.render.transfer import with_progress
 from swarm_cli.render.volumes import absences, size_table, volume_table
 from swarm_cli.session import current
 
@@ -231,7 +232,8 @@ def backup(name: str, file: str, node: str, live: bool, force: bool, removed: bo
         raise InputError("A backup is not written to a terminal; name a file, or redirect the output.")
     with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
         request = BackupVolumeRequest(volume=name, node=node, live=live, removed=removed)
-        write_archive(current().client.volumes.backup(request), target)
+        chunks = current().client.volumes.backup(request)
+        write_archive(with_progress(chunks, "Received", VolumeChunk.ByteSize), target)
     if file != "-":
         echo(f"Saved the {'removed files of' if removed else 'volume'} {name} to {file}.")
 
@@ -259,7 +261,7 @@ def restore(name: str, file: IO[bytes], node: str, source: str, force: bool) -> 
     If the volume is lost or its node is down, name another with --node. Its tasks start there when all files are on
     disk.
     """
-    client, chunks = current().client, read_archive(file)
+    client, chunks = current().client, with_progress(read_archive(file), "Sent", VolumeChunk.ByteSize)
     try:
         first = next(chunks)  # a file that is not a backup creates no volume
         client.volumes.place(name, node)

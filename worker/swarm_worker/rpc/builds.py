@@ -26,6 +26,7 @@ from swarm_api.defaults import (
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 from swarm_api.node_paths import NodePaths
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import ERROR_REASON_NO_ROOM_TO_BUILD
 
 from swarm_worker.engine.build_files import received_files
@@ -44,6 +45,7 @@ _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
 _PRUNE = "/moby.buildkit.v1.Control/Prune"
 _PRUNE_ATTEMPTS = 30
 _PRUNE_INTERVAL_S = 1.0
+_CONTEXT_PROGRESS_S = 3.0
 _BUILT_DIGEST = "containerimage.digest"  # the engine's id of the image
 
 
@@ -271,6 +273,9 @@ class _Build:
             await self.answers.put(BuildImageResponse(output=text[at : at + _LONGEST_OUTPUT]))
 
     async def _context(self) -> AsyncIterator[bytes]:
+        clock = asyncio.get_running_loop().time
+        received_bytes = 0
+        said_at = clock()
         async with self._reading:
             async for request in self._requests:
                 if not request.context:
@@ -278,6 +283,10 @@ class _Build:
                     return
                 if not self._start.remote_context:
                     yield request.context
+                received_bytes += len(request.context)
+                if clock() - said_at >= _CONTEXT_PROGRESS_S:
+                    said_at = clock()
+                    await self.answers.put(BuildImageResponse(output=f"Sent {size(received_bytes)} of the context\n"))
         raise RefusedError("its context is incomplete")
 
     async def _ask_agent(self, request: AgentRequest) -> bytes:
