@@ -7,12 +7,14 @@ from contextlib import suppress
 import pytest
 from swarm_api.client.client import replicated
 from swarm_api.images.choice import Wish
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_api.images_pb2 import ImageOnNode
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Platform
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.manager.test_image_copies import NEW, OLD, PLAIN, Machines, web
 
+ARM = Platform(os="linux", architecture="arm64")
 LATE_TURNS = 100  # of the event loop
 
 
@@ -73,3 +75,23 @@ async def test_others_are_asked_about_an_id_only_if_the_leader_lacks_it(on_leade
     managers.images["m1"][PLAIN] = on_leader
     wish = Wish(replicated("web", OLD), None)
     assert await managers.who_answers(lambda facts: facts.learn_platforms(wish, OLD)) == asked
+
+
+class ArmManager(TwoManagers):
+    async def call(self, node_id, method, requests, over=None):
+        async for answer in super().call(node_id, method, requests, over):
+            found = ImageOnNode.FromString(answer)
+            found.platform.CopyFrom(ARM)
+            yield found.SerializeToString()
+
+
+async def test_the_platform_of_an_id_is_asked_once_for_all_requests():
+    managers, remembered = ArmManager(), {}
+    wish = Wish(replicated("web", OLD), None)
+    managers.facts = ImageFacts(managers.store, managers, lambda _: True, remembered)
+    await managers.who_answers(lambda facts: facts.learn_platforms(wish, OLD))
+
+    of_next_request = ImageFacts(managers.store, managers, lambda _: True, remembered)
+    of_next_request.learn_platforms(wish, OLD)
+    assert of_next_request.platforms(OLD) == [ARM]
+    assert managers.calls == [("m1", "LookUpImage")]

@@ -28,9 +28,9 @@ def test_a_further_port_is_seen_within_seconds_while_an_update_may_wait_for_it()
 
 def test_few_looks_are_made_while_the_counts_of_sockets_stay_the_same():
     activity = SocketActivity()
-    looks_s = [tenth / 10 for tenth in range(1, 3000) if activity.calls_for_look((b"1",), tenth / 10)]
-    assert len([look_s for look_s in looks_s if 10 < look_s < 70]) <= 5
-    assert max(later - earlier for earlier, later in pairwise(looks_s)) < 31
+    moments = [tenth / 10 for tenth in range(1, 3000) if activity.calls_for_look((b"1",), tenth / 10)]
+    assert len([moment for moment in moments if 10 < moment < 70]) <= 5
+    assert max(later - earlier for earlier, later in pairwise(moments)) < 31
 
 
 @pytest.mark.parametrize("counts", [(b"2",), ()], ids=["changed", "unreadable"])
