@@ -8,13 +8,15 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
 from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copy_on
 from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.state.snapshot import View
+
+_STARTED = (TASK_STATE_RUNNING, TASK_STATE_COMPLETE)
 
 
 def waits_after_files(view: View) -> bool:
@@ -28,7 +30,7 @@ def unstarted_tasks(view: View, restore: BackupRestore) -> list[Task]:
     node = view.nodes.get(restore.node_id)
     if copy is None or node is None:
         return []
-    unstarted = (task for task in _claiming_tasks(view, copy) if task.status.state < TASK_STATE_RUNNING)
+    unstarted = (task for task in _claiming_tasks(view, copy) if task.status.state not in _STARTED)
     return [task for task in unstarted if restore.volume in local_data(task, node)]
 
 
