@@ -20,6 +20,7 @@ from swarm_api.spec.written_data import describe_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_READY,
+    TASK_STATE_REJECTED,
     UpdateConfig,
 )
 
@@ -169,6 +170,8 @@ class Update:
         if action == UpdateConfig.FAILURE_ACTION_CONTINUE:
             return False
         reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(failed[-1])}"
+        if failed[-1].status.state == TASK_STATE_REJECTED:  # the cause may lie in the node, such as its disk
+            reason = f"{reason.rstrip('.')} (on {self._reconciler.txn.name_of_node(failed[-1].node_id)})"
         if has_run_on_data(failed[-1]):
             data = describe_data(data_at_stake(self._reconciler.txn, failed[-1]))
             reason = f"{reason.rstrip('.')}; the new version has run on {data}, which the earlier one could now damage"
