@@ -9,15 +9,18 @@ A scratch folder is expected to vanish. So no task waits for its files to return
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
-from swarm_api.kinds import SERVICE, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, FoundData, Mount
 
 from swarm_manager.core.data.claims import services_of
-from swarm_manager.core.data.copies import Copy, holds_data
+from swarm_manager.core.data.copies import Copy, copy_on, holds_data
 from swarm_manager.core.data.mounts import kept_folder, makes_folder, writes_folder
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -49,6 +52,24 @@ def is_scratch(view: View, folder: Volume, copy: Copy) -> bool:
     if not copy.is_temporary or folder.of_containers or len(services_of(copy)) != 1:
         return False
     return may_begin_again(view, folder, copy, FoundData(is_temporary=True))
+
+
+def without_scratch(view: View, spec: TaskSpec, node_id: str) -> TaskSpec:
+    """Return the spec without the mounts that a task can leave behind on this node."""
+    mounts = spec.container.mounts
+    lasting = [mount for mount in mounts if not _mounts_scratch(view, mount, node_id)]
+    if len(lasting) == len(mounts):
+        return spec
+    bare = copy_of(spec)
+    bare.container.ClearField("mounts")
+    bare.container.mounts.extend(lasting)
+    return bare
+
+
+def _mounts_scratch(view: View, mount: Mount, node_id: str) -> bool:
+    folder = view.named(VOLUME, data_folder(mount))
+    copy = copy_on(folder, node_id)
+    return folder is not None and copy is not None and is_scratch(view, folder, copy)
 
 
 def _is_declared_as_data(service: Service, mount: Mount) -> bool:

@@ -4,17 +4,14 @@ Such a node can neither start nor stop a container. Unlike a lost node, it still
 task's process ends.
 """
 
-from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec._first_start import may_get_data, works_on_local_data
-from swarm_api.spec.host_paths import data_folder
-from swarm_api.spec.written_data import is_local, is_of_one_task
+from swarm_api.spec.written_data import is_local, is_of_one_task, written_data
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_STARTING
 
-from swarm_manager.core.data.copies import copy_on, records_of
-from swarm_manager.core.data.replaced_folders import is_scratch
+from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.state.objects import copy_of, is_serving, names_an_address
 from swarm_manager.core.state.snapshot import View
 
@@ -47,17 +44,14 @@ def is_beyond_control(view: View, task: Task) -> bool:
 
 def _without_scratch(view: View, task: Task) -> Task:
     """Return the task as it would be without the folders that its successor does not need."""
-    mounts = task.spec.container.mounts
-    folders = (folder for mount in mounts for folder in records_of(view, mount))
-    copies = ((folder, copy_on(folder, task.node_id)) for folder in folders)
-    scratch = {name_of(folder) for folder, copy in copies if copy is not None and is_scratch(view, folder, copy)}
+    spec = without_scratch(view, task.spec, task.node_id)
+    scratch = written_data(task.spec) - written_data(spec)
     if not scratch:
         return task
     bare = copy_of(task)
+    bare.spec.CopyFrom(spec)
     bare.ClearField("data")
     bare.data.extend(data for data in task.data if data.name not in scratch)
-    bare.spec.container.ClearField("mounts")
-    bare.spec.container.mounts.extend(mount for mount in mounts if data_folder(mount) not in scratch)
     return bare
 
 

@@ -40,7 +40,7 @@ def delays(view: View, changes: NodeChanges, sees: _Sees) -> list[str]:
     """Return a sentence for each budget that is used up, so that tasks which stop before they move have to wait."""
     sentences = set()
     for task in {task.service_id: task for task in disturbed_tasks(view, changes)}.values():
-        order = order_of_moving(reconciler_on_trial(view, view.services[task.service_id]))
+        order = order_of_moving(reconciler_on_trial(view, view.services[task.service_id]), task.node_id)
         if order == UpdateConfig.ORDER_STOP_FIRST and (obstacle := blocked(view, [task])):
             sentences.add(f"{describe_blocked(obstacle, sees)}. Until that changes, its tasks stay where they are.")
     return sorted(sentences)

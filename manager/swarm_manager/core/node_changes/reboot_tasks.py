@@ -95,7 +95,7 @@ def _downtime_of(view: View, service: Service, node_ids: Collection[str]) -> Ite
         moving = {task.id for task in movable_tasks(view, node)}
         if moving.isdisjoint(task.shares_network_of or task.id for task in tasks):
             yield f"{subject} is down while {view.name_of_node(node.id)} reboots: it cannot move."
-        elif order_of_moving(reconciler_on_trial(view, service)) == UpdateConfig.ORDER_STOP_FIRST:
+        elif order_of_moving(reconciler_on_trial(view, service), node.id) == UpdateConfig.ORDER_STOP_FIRST:
             yield f"{subject} is down while it moves: its task stops before the next one starts."
 
 

@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Cluster, Node, Task, Volume, VolumeMove
@@ -13,11 +14,13 @@ from swarm_api.types_pb2 import (
     PATH_KIND_LOCAL,
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
+    TASK_STATE_RUNNING,
     FoundData,
     Mount,
     RestartPolicy,
 )
 from swarm_manager.core.alerts.conditions import conditions
+from swarm_manager.core.backups.restarts import awaited_task
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
@@ -357,6 +360,30 @@ def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: st
     assert elsewhere == ([["/srv/db"]] if is_temporary else [])
     assert any(cluster.n1.files("/srv/db").iterdir())
     assert [copy.node_id for copy in cluster.volume().data] == (["n2"] if is_temporary else ["n1"])
+
+
+def test_replicas_with_a_scratch_folder_start_first_in_a_drain(tmp_path: Path) -> None:
+    cluster = Machines(tmp_path, "0.6")
+    cluster.n1.is_temporary = True
+    cluster.up("/srv/db")
+    cluster.update("db", replicas=2)
+    cluster.settle()
+    assert cluster.nodes_of("db") == ["n1", "n1"]
+    cluster.join("n2")
+    cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    cluster.plan_until_done()
+    assert [task.desired_state for task in cluster.running("db")] == [TASK_STATE_RUNNING] * 2
+    cluster.run(60)
+    assert cluster.nodes_of("db") == ["n2", "n2"]
+
+
+def test_a_restore_awaits_a_task_that_has_failed(cluster: Machines) -> None:
+    cluster.up()
+    restore = BackupRestore(volume="data", node_id="n1")
+    assert awaited_task(cluster.snapshot, restore) is None
+    (task,) = cluster.running("db")
+    cluster.end_task(task, TASK_STATE_FAILED)
+    assert awaited_task(cluster.snapshot, restore).id == task.id
 
 
 def test_which_paths_a_boot_may_empty() -> None:

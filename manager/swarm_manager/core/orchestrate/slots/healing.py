@@ -196,7 +196,7 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
     elif stay is Stay.MUST_LEAVE and not eviction_blocked(txn, old):
         # Anyone who empties a node has agreed that what fits nowhere else goes down.
         is_stranded = bool(successor.status.waiting_for) and _is_evicted(txn, rules, old)
-        must_stop = is_stranded and order_of_moving(reconciler) == UpdateConfig.ORDER_STOP_FIRST
+        must_stop = is_stranded and order_of_moving(reconciler, old.node_id) == UpdateConfig.ORDER_STOP_FIRST
         is_due = is_move and not must_stop and can_take_over(txn, successor, old)
         if must_stop or (is_due and engine_can_stop(reconciler, slot, successor, old)):
             reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
@@ -323,13 +323,13 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
             return  # only the successor had to leave: the old task stays where it is
     if _leaves_with_partner(reconciler.txn, newest):
         return
-    order = order_of_moving(reconciler)
+    order = order_of_moving(reconciler, newest.node_id)
     if order == UpdateConfig.ORDER_STOP_FIRST and eviction_blocked(reconciler.txn, newest):
         return
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
-        is_tied = reconciler.has_local_data and _is_evicted(reconciler.txn, rules, newest)
+        is_tied = reconciler.has_lasting_data_on(newest.node_id) and _is_evicted(reconciler.txn, rules, newest)
         turn = Task.TURN_NONE if is_tied or newest.of_job else Task.TURN_OF_MOVE
         replace(reconciler, slot, newest, order, turn=turn).evades_network_fault = has_fault
 
@@ -350,14 +350,14 @@ def eviction_blocked(view: View, task: Task) -> Blocked | None:
     return blocked(view, [task])
 
 
-def order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueType:
+def order_of_moving(reconciler: ServiceReconciler, from_node_id: str) -> UpdateConfig.Order.ValueType:
     """Start first if the service tolerates two tasks at a time: it asks for that order, or has several replicas.
 
     A single stop-first task (a database on a shared volume) never runs twice.  A task whose data are on its node has
     to wait for that node, so nothing is gained by running until then.
     """
     spec = reconciler.service.spec
-    if reconciler.has_local_data or names_an_address(spec.task):
+    if reconciler.has_lasting_data_on(from_node_id) or names_an_address(spec.task):
         return UpdateConfig.ORDER_STOP_FIRST
     may_overlap = spec.replicated.replicas > 1 and not stops_on_disconnect(spec.task)
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or may_overlap:

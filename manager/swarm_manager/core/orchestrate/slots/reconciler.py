@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPol
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.data.mounts import has_local_data
 from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
+from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
@@ -139,7 +140,13 @@ class ServiceReconciler:
     @property
     def has_local_data(self) -> bool:
         """Whether the service has data on its nodes, also in anonymous volumes."""
-        spec = self.service.spec.task
+        return self._has_data(self.service.spec.task)
+
+    def has_lasting_data_on(self, node_id: str) -> bool:
+        """Say whether a task on this node has data that it cannot leave behind, as it can a scratch folder."""
+        return self._has_data(without_scratch(self.txn, self.service.spec.task, node_id))
+
+    def _has_data(self, spec: TaskSpec) -> bool:
         targets = (target for of_slot in self.anonymous_volumes.values() for target in of_slot)
         if has_local_data(spec) or has_written_folders(self.txn, self.service):
             return True

@@ -161,8 +161,10 @@ class Replacements:
         data = prevents_start_first(
             config_in_force(reconciler.service), slot.wanted()[0].spec, reconciler.next_spec(slot, side)
         )
+        if data is None and self._must_move(slot):
+            return order_of_moving(reconciler, slot.wanted()[0].node_id)
         if data is None:
-            return order_of_moving(reconciler) if self._must_move(slot) else config_in_force(reconciler.service).order
+            return config_in_force(reconciler.service).order
         note = f"; tasks stop first, because they write {describe_data(data)}"
         set_update_status(
             self._reconciler, self._status.state, self._status.message.removesuffix(note) + note, continues=True
