@@ -171,8 +171,14 @@ def require_manager_answers(view: View, name: str, claims: Claims, others: Itera
 
     A registry may have another image under the name of one that was pushed.
     """
-    for node in () if digest_in(name) else (view.nodes.get(one.id, Node()) for one in others):
-        if is_manager(node) and has_engine(node) and node.id not in claims and reported_id(view, node.id, name):
+    if not digest_in(name):
+        require_answers(view, name, claims, (one for one in others if is_manager(view.nodes.get(one.id, Node()))))
+
+
+def require_answers(view: View, name: str, claims: Claims, awaited: Iterable[Node]) -> None:
+    """Raise UnavailableError if one of these nodes has reported an image of this name, is up, and did not answer."""
+    for node in (view.nodes.get(one.id, Node()) for one in awaited):
+        if has_engine(node) and node.id not in claims and reported_id(view, node.id, name):
             raise UnavailableError(f"Node {view.name_of_node(node.id)} has the image, and does not answer.")
 
 

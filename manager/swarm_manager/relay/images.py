@@ -323,6 +323,8 @@ class ImageRpcs:
                 sources.require_manager_answers(view, name, claims, others)
             if not found.id and (request.everywhere or digest_in(name)):  # a registry comes first for a plain name
                 found = await sources.from_targets(view, self._nodes, reader, name) or found
+            if not found.id and request.everywhere and digest_in(name):  # busy nodes must not fail the task
+                sources.require_answers(view, name, claims, others)
             holders = sources.holders_of(claims, found.id)
             readers.add_holders(holders)
             offer = OfferImageRequest(id=found.id, reader_id=reader)

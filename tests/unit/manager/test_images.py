@@ -234,6 +234,20 @@ async def test_a_node_waits_for_a_manager_that_has_its_image_and_does_not_answer
             await anext(answers)
 
 
+async def test_a_node_waits_for_a_built_image_while_its_holder_is_up_and_silent() -> None:
+    nodes, holder = Nodes(task("w3", PINNED), w1=SILENT), node("w1")
+    holder.description.images.add(names=[PINNED], id=id_bytes(GOOD))
+    nodes.store.put(holder)
+    async with nodes.finding("w3", PINNED) as answers:
+        with pytest.raises(UnavailableError, match="host-w1 has the image"):
+            await anext(answers)
+
+    holder.status.state = NODE_STATE_DOWN
+    nodes.store.put(holder)
+    async with nodes.finding("w3", PINNED) as answers:
+        assert "it is only on host-w1" in (await anext(answers)).summary
+
+
 async def test_a_node_that_never_lists_its_images_does_not_hold_up_a_removal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_sources, "ANSWER_TIMEOUT_S", 0.01)
     set_caller(LOCAL_ADMIN, "RemoveImage")
