@@ -52,9 +52,9 @@ class Fleet:
         (folder / "compose.yaml").write_text(PROJECT)
 
     def grow(self, nodes):
-        """Only the managers have the base image, so the others must get the built one from the cluster."""
+        """Every node gets the base image, because any of them may be the one that builds."""
         while (count := len(self.swarm.hosts)) < nodes:
-            self.swarm = Swarm(self.testbed.up(min(count + FEW, nodes)))
+            self.swarm = Swarm(self.testbed.up(min(count + FEW, nodes), images=["busybox:local"]))
             self.swarm.form()
 
     def deploy(self, release):
@@ -69,13 +69,13 @@ class Fleet:
         return sum(len(host.engine.containers(label=f"release={release}")) for host in hosts)
 
     def call_from_every_node(self, release):
-        """By the published port, and by the service's name from a container."""
+        """By the published port, and by the service's name from a container if the node has one."""
         for host in (host for host in self.swarm.hosts if host.powered()):
             published = host.run(["curl", "-fsS", "-m", "20", "--noproxy", "*", f"http://{host.address}:{PORT}/"])
             assert published.stdout.strip() == release
-            container = host.engine.containers(label=f"release={release}")[0]["Id"]
-            named = host.run(["docker", "exec", container, "wget", "-qO-", "-T", "20", "http://web/"])
-            assert named.stdout.strip() == release
+            for container in host.engine.containers(label=f"release={release}")[:1]:
+                named = host.run(["docker", "exec", container["Id"], "timeout", "20", "wget", "-qO-", "http://web/"])
+                assert named.stdout.strip() == release
 
     def cost_of(self, work):
         """Return the CPU time and the traffic of the middle worker, and of the leader."""

@@ -5,7 +5,9 @@
   scripts/soak network --faults kill,power --seconds 60  only these
   scripts/soak arm64                                     the package for arm64, under emulation
   scripts/soak containerd                                the end-to-end tests, with that image store on all hosts
+  scripts/soak distance                                  a cluster across providers, and the delay at which it stops
   scripts/soak firewalls                                 nodes with ufw and firewalld
+  scripts/soak fleet                                     forty nodes with real engines
   scripts/soak hour                                      examples/shop at a fast pace, and nothing may grow
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
   scripts/soak kernels                                   the networks on the kernels of Debian 12 and 13
