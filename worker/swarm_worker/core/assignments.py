@@ -85,6 +85,8 @@ class AssignmentSet:
         kept = (item for item in self.items.values() if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
         message.set.extend(kept)
         for item in message.set:
+            if not item.HasField("route"):  # most items of a large cluster are endpoints
+                continue
             if item.route.route.request_headers:  # the web page's route has the proxies' proof there
                 item.route.route.ClearField("request_headers")
             if item.route.route.forward_auth.set_headers:  # these may have a token too
