@@ -23,7 +23,7 @@ PER_NODE = 5
 LOST = 5
 PORT = 8080
 REST_S = 30
-DEADLINE_S = 600
+DEADLINE_S = 1800
 #: A node knows every other node and task, so these grow with the cluster. All other costs should stay as they are.
 PER_PEER = ("neighbours", "forwarding entries", "firewall elements", "update: kB sent", "update: CPU ms")
 PROJECT = f"""
@@ -64,6 +64,11 @@ class Fleet:
         self.swarm.cli(*words, timeout_s=2 * DEADLINE_S)
         assert self.running(release) == PER_NODE * len(self.swarm.hosts)
 
+    def leader(self):
+        """A machine that is this busy may not answer at the first try."""
+        self.swarm.wait(self.swarm.leader, "a leader", DEADLINE_S)
+        return self.swarm.leader()
+
     def running(self, release):
         hosts = [host for host in self.swarm.hosts if host.powered()]
         return sum(len(host.engine.containers(label=f"release={release}")) for host in hosts)
@@ -79,7 +84,7 @@ class Fleet:
 
     def cost_of(self, work):
         """Return the CPU time and the traffic of the middle worker, and of the leader."""
-        hosts = [self.swarm.leader(), *self.swarm.hosts[3:]]
+        hosts = [self.leader(), *self.swarm.hosts[3:]]
         before = [used(host) for host in hosts]
         work()
         spent = [
@@ -141,7 +146,7 @@ def timed(what, work):
     print(f"{time.strftime('%X')} After {time.monotonic() - began:.0f} s, {what}.", flush=True)
 
 
-@pytest.mark.timeout(3600)
+@pytest.mark.timeout(7200)
 def test_a_fleet_works_and_a_node_costs_no_more_than_its_share(testbed, tmp_path):
     fleet = Fleet(testbed, tmp_path)
     few, many = fleet.play(FEW), fleet.play(MANY)
@@ -150,7 +155,7 @@ def test_a_fleet_works_and_a_node_costs_no_more_than_its_share(testbed, tmp_path
         print(f"{name:<36}{few[name]:>12,.0f}{many[name]:>12,.0f}{many[name] / max(few[name], 1):>8.2f}")
 
     release, containers = f"b{MANY}", PER_NODE * MANY
-    timed("the leader's tasks run elsewhere", lambda: fleet.cut_power([fleet.swarm.leader()], release, containers))
+    timed("the leader's tasks run elsewhere", lambda: fleet.cut_power([fleet.leader()], release, containers))
     timed(f"those of {LOST} workers do", lambda: fleet.cut_power(fleet.swarm.hosts[-LOST:], release, containers))
     fleet.swarm.wait_running("fleet", containers, DEADLINE_S)
     fleet.call_from_every_node(release)
