@@ -1,7 +1,8 @@
 """An hour of examples/shop at a fast pace, in which nothing may grow: `scripts/soak hour`.
 
 `SOAK_MINUTES` is its length, and `SOAK_SAMPLES` the file for the samples. What is kept for days by default is kept for
-minutes here, so that its removal is part of the hour.
+minutes here, so that its removal is part of the hour. `SOAK_LEAK_KIB` plants a leak of that size in each daemon and
+round, and the soak must then fail.
 """
 
 import itertools
@@ -27,6 +28,7 @@ from tests.e2e.week.play import Week
 from tests.e2e.week.premises import DEADLINE_S, Premises
 
 LENGTH_S = 60 * float(os.environ.get("SOAK_MINUTES") or 60)
+LEAK_KIB = int(os.environ.get("SOAK_LEAK_KIB") or 0)
 _SETTINGS = """
 [manager]
 metrics_address = "127.0.0.1:{manager}"
@@ -45,7 +47,8 @@ class _MeteredPremises(Premises):
 
 
 @pytest.mark.timeout(LENGTH_S + 1800)
-def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path) -> None:
+def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(readings.PROBE), prepend=os.pathsep if "PYTHONPATH" in os.environ else None)
     file = Path(os.environ.get("SOAK_SAMPLES") or tmp_path / "samples.jsonl")
     print(f"The samples are in {file}.")
     premises = _MeteredPremises(testbed, tmp_path)
@@ -86,4 +89,5 @@ def _serves_the_page(site: Site) -> bool:
 
 def _sample(hosts: Sequence[Host], seconds: int, failed_steps: list[str]) -> verdict.Sample:
     pids = {daemon: pids for host in hosts for daemon, pids in readings.daemons(host).items()}
-    return verdict.Sample(seconds, failed_steps, pids, {host.name: readings.read(host) for host in hosts})
+    nodes = {host.name: readings.read(host) | readings.read_heaps(host, LEAK_KIB) for host in hosts}
+    return verdict.Sample(seconds, failed_steps, pids, nodes)

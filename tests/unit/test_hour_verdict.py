@@ -19,6 +19,8 @@ def hour(name, reading):
         ("firewall rules", lambda number: 372 if number == 18 else 390, False),  # a node once had no task in a network
         ("images", lambda number: min(number, 10), False),
         ("haproxy memory", lambda number: 10**8 + number * 10**6, True),
+        ("worker heap", lambda number: 30 * 10**6 + number * 200_000, True),  # 3 % of the resident memory in a quarter
+        ("worker heap", lambda number: 30 * 10**6 + number % 4 * 10**6, False),
         ("raft bytes", lambda number: number * 10**6, False),
         ("raft bytes", lambda number: number * 10**7, True),
     ],

@@ -2,12 +2,14 @@
 
 import contextlib
 import json
+import socket
 from collections import Counter
 from pathlib import Path
 
 from testbed.host import Host, HostProcess
 
 METRICS_PORTS = {"worker": 9377, "manager": 9378}
+PROBE = Path(__file__).with_name("probe")
 _DAEMONS = ("swarm-manager", "swarm-worker", "haproxy", "dockerd", "containerd")
 #: `du` counts a file for the first folder that has it.
 _FOLDERS = {
@@ -28,6 +30,17 @@ def read(host: Host) -> dict[str, int]:
 def read_without_engine(host: Host) -> dict[str, int]:
     """Return what its kernel says of its processes and its network."""
     return {**_processes(host), **_network(host), **_firewall(host)}
+
+
+def read_heaps(host: Host, leak_kib: int) -> dict[str, int]:
+    """Ask the probe in each daemon (probe/sitecustomize.py), which then leaks `leak_kib`."""
+    figures = {}
+    for program in METRICS_PORTS:
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.connect(f"/proc/{host.init().pid}/root/run/swarm-{program}.probe")
+            probe.sendall(str(leak_kib).encode())
+            figures |= {f"{program} {name}": amount for name, amount in json.loads(probe.recv(1000)).items()}
+    return figures
 
 
 def daemons(host: Host) -> dict[str, list[int]]:
