@@ -12,8 +12,9 @@ from unittest.mock import patch
 from swarm_api.control_pb2 import ListTasksRequest, PreviewNodeChangesRequest, RemoveNodeRequest
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Task
-from swarm_api.states import has_left
+from swarm_api.states import has_left, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_AVAILABILITY_DRAIN
+from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, RefusedError
@@ -222,7 +223,7 @@ class Run:
         for task in self.remedies.waiting():
             is_out_of_reach = task.node_id and world.host_of(task.node_id) is None
             what = f"{task.service_annotations.name}.{task.slot} waits without a reason: {task.status.message}"
-            require(task.status.err or is_out_of_reach or self.as_listed(task).status.err, "says why", what)
+            require(task.status.err or is_out_of_reach or self._is_explained_in_listing(task), "says why", what)
         self._check_readiness()
         if all(map(world.is_connected, world.hosts.values())):
             world.oracle.note_reported(world.hosts.values())
@@ -232,6 +233,16 @@ class Run:
         file = self._project.file
         if all(role in file and volume in file[role].volumes() for role, volume in mounted):
             world.oracle.shared = self._project.shared_volumes()
+
+    def _is_explained_in_listing(self, task: Task) -> bool:
+        """Waiting for its turn is a reason only while another slot does not serve."""
+        status, view = self.as_listed(task).status, self.world.snapshot
+        if status.err:
+            return True
+        siblings = [other for other in view.tasks_of_service(task.service_id).values() if is_wanted(other)]
+        slots = {slot_key(other) for other in siblings}
+        serving = {slot_key(other) for other in siblings if view.is_ready(other)}
+        return "waits for its turn" in status.message and bool(slots - serving - {slot_key(task)})
 
     def as_listed(self, task: Task) -> Task:
         """Return the task as `service ps` gets it."""
