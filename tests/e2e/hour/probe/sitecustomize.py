@@ -62,9 +62,8 @@ def small_object_bytes(libc):
 
 
 def find_stores():
-    for one in gc.get_objects():
-        if type(one).__name__ in ("Journal", "EventRing"):
-            stores[type(one).__name__] = one
+    for kind, one in {type(one): one for one in gc.get_objects()}.items():
+        stores.update((base.__name__, one) for base in kind.__mro__ if base.__name__ in ("Journal", "EventRing"))
 
 
 def find_stores_and_freeze(freeze=gc.freeze):
