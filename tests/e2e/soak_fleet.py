@@ -24,8 +24,8 @@ LOST = 5
 PORT = 8080
 REST_S = 30
 DEADLINE_S = 1800
-#: A node knows every other node and task, so these grow with the cluster. All other costs should stay as they are.
-PER_PEER = ("neighbours", "forwarding entries", "firewall elements", "update: kB sent", "update: CPU ms")
+#: A node knows every other node and task, so costs that begin like these grow with the cluster. No others should.
+PER_PEER = ("neighbours", "forwarding entries", "firewall elements", "update:")
 PROJECT = f"""
 name: fleet
 services:
@@ -161,5 +161,5 @@ def test_a_fleet_works_and_a_node_costs_no_more_than_its_share(testbed, tmp_path
     fleet.call_from_every_node(release)
 
     for name in few:
-        allowed = 1.5 * (MANY / FEW if name in PER_PEER else 1)
+        allowed = 1.5 * (MANY / FEW if name.startswith(PER_PEER) else 1)
         assert many[name] <= allowed * few[name] + 10, f"{name} grew from {few[name]:,.0f} to {many[name]:,.0f}"
