@@ -48,7 +48,7 @@ def can_take_over(view: View, task: Task, outgoing: Task) -> bool:
 
 
 def engine_can_stop(reconciler: ServiceReconciler, slot: Slot, task: Task, outgoing: Task) -> bool:
-    """Say whether the outgoing task's engine has answered since the successor's turn came, and ask it otherwise."""
+    """Say whether the outgoing task's engine has answered since the successor was created, and ask it otherwise."""
     can_answer = outgoing.status.HasField("roll_call_ns") and not reconciler.txn.node_is_gone(outgoing.node_id)
     if not (can_answer and is_serving(outgoing)):
         return True
