@@ -74,7 +74,8 @@ from swarm_manager.store.lookup import first_few, shown_name
 
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
 MAX_OFFERS_TO_NODE = 32  # searches that keep offers of other nodes open; more wait
-FETCH_TIMEOUT_S = 600.0  # of each node in a push; the next push resumes
+FETCH_TIMEOUT_S = 6 * 3600.0  # of each node in a push, because progress is only the node's word; the next push resumes
+_FETCH_SILENCE_S = 600.0  # an engine is silent while it unpacks an image
 _MIN_PROGRESS_INTERVAL_S = 0.5  # however often a node reports
 _POLL_INTERVAL_S = 5.0
 _MAX_REMOVALS = 1000
@@ -375,17 +376,20 @@ class ImageRpcs:
 
 
 async def _fetch(parts: FanOut[ImageProgress], node_id: str, node: str, request: FetchImageRequest) -> None:
-    """Have a node fetch an image, and pass on its progress. Progress is unverified, so it extends no timeout."""
+    """Have a node fetch an image, and pass on its progress."""
     clock, shown_at = asyncio.get_running_loop().time, -inf
+    limit = asyncio.timeout(FETCH_TIMEOUT_S)
     try:
         call = parts.call(node_id, "FetchImage", serialized(request))
-        async with asyncio.timeout(FETCH_TIMEOUT_S), aclosing(parsed(call, ImageProgress)) as answers:
+        async with limit, aclosing(parsed(call, ImageProgress, _FETCH_SILENCE_S)) as answers:
             async for answer in answers:
                 if clock() - shown_at >= _MIN_PROGRESS_INTERVAL_S:
                     shown_at = clock()
                     await parts.send(ImageProgress(node=node, text=answer.text[:MAX_PROBLEM_LENGTH]))
     except TimeoutError:
-        raise UnavailableError(f"It took more than {FETCH_TIMEOUT_S / 60:g} minutes.") from None
+        if limit.expired():
+            raise UnavailableError(f"It took more than {FETCH_TIMEOUT_S / 3600:g} hours.") from None
+        raise UnavailableError(f"It reported no progress for {_FETCH_SILENCE_S / 60:g} minutes.") from None
 
 
 def _required(name: str) -> str:

@@ -315,6 +315,15 @@ async def test_a_push_ends_though_a_worker_reports_progress_forever(monkeypatch:
     assert len(progress.text) <= MAX_PROBLEM_LENGTH and "took more than" in last.error
 
 
+async def test_a_push_ends_when_a_worker_reports_nothing(monkeypatch):
+    monkeypatch.setattr(image_rpcs, "_FETCH_SILENCE_S", 0.2)
+    set_caller(LOCAL_ADMIN, "SpreadImage")
+    spread = Nodes(m1=GOOD, w1=HANGS).rpcs.SpreadImage(SpreadImageRequest(name="web", id=GOOD))
+    async with asyncio.timeout(60):
+        (last,) = [one async for one in spread if one.node == "host-w1"]
+    assert "no progress" in last.error
+
+
 async def test_images_of_earlier_versions_are_kept() -> None:
     nodes = Nodes()
     for container in ({"image": "web:1", "image_pin": f"web:1@{GOOD}"}, {"image": "web:2"}, {"image": "web"}):
