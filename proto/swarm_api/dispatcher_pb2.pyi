@@ -925,11 +925,14 @@ class HeartbeatRequest(_message.Message):
     LOAD_FIELD_NUMBER: _builtins.int
     BUSY_TASKS_FIELD_NUMBER: _builtins.int
     CONFIRM_FIELD_NUMBER: _builtins.int
+    BOOT_ID_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     applied_sequence: _builtins.int
     """of the last message of this session whose assignments the node's networking has applied;"""
     confirm: _builtins.bool
     """the node has tasks with ON_DISCONNECT_STOP, and asks for `confirmed`"""
+    boot_id: _builtins.int
+    """SessionRequest's, in place of `session_id` while the first message is on its way"""
     @_builtins.property
     def sent_at(self) -> _timestamp_pb2.Timestamp:
         """on the node's clock, which the leader compares with its own"""
@@ -953,10 +956,11 @@ class HeartbeatRequest(_message.Message):
         load: _readings_pb2.NodeLoad | None = ...,
         busy_tasks: _abc.Iterable[_builtins.str] | None = ...,
         confirm: _builtins.bool = ...,
+        boot_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["load", b"load", "sent_at", b"sent_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "busy_tasks", b"busy_tasks", "confirm", b"confirm", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "boot_id", b"boot_id", "busy_tasks", b"busy_tasks", "confirm", b"confirm", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

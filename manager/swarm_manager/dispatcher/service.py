@@ -220,7 +220,8 @@ class DispatcherRpcs:
         node_id, clock = caller().id, asyncio.get_running_loop().time
         async for heartbeat in requests:
             self._refuse_unless_leading()
-            session = self._sessions.heard(node_id, heartbeat.session_id)
+            session_id = heartbeat.session_id or self._sessions.id_of(node_id, heartbeat.boot_id)
+            session = self._sessions.heard(node_id, session_id)
             session.heartbeats += 1
             session.applied(heartbeat.applied_sequence)
             session.busy_tasks = tuple(task for task in heartbeat.busy_tasks if task in self._store.snapshot.tasks)
@@ -231,7 +232,7 @@ class DispatcherRpcs:
             response = HeartbeatResponse()
             if heartbeat.confirm:
                 await self._store.read()  # fails on a leader that was deposed and does not know it yet
-                self._sessions.heard(node_id, heartbeat.session_id)
+                self._sessions.heard(node_id, session_id)
                 response.confirmed = True
             response.period.FromNanoseconds(until_next_ns(self._store.snapshot, int(clock() * 1e9)))
             yield response

@@ -220,6 +220,11 @@ class Sessions:
             del self._sessions[session.node_id]
             self._behind[session.node_id] = min(session.behind_since, self._steady_s())
 
+    def id_of(self, node_id: str, boot_id: int) -> str:
+        """Return the id of the session that this daemon of the node has opened; empty if there is none."""
+        session = self._sessions.get(node_id)
+        return session.id if session and boot_id and session.boot_id == boot_id else ""
+
     def heard(self, node_id: str, session_id: str) -> NodeSession:
         """Note a sign of life from the node; NotFoundError when this is not its current session."""
         session = self._sessions.get(node_id)

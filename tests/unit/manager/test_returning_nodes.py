@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from swarm_api.dispatcher_pb2 import SessionMessage, SessionRequest
+from swarm_api.dispatcher_pb2 import HeartbeatRequest, SessionMessage, SessionRequest
 from swarm_api.epochs import first_term
 from swarm_api.naming import OWN_PART
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_STATE_READY
@@ -18,7 +18,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import AskLeaderError, DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import Tunnels
-from swarm_manager.errors import UnavailableError
+from swarm_manager.errors import NotFoundError, UnavailableError
 from swarm_manager.leader import planner_loop
 from swarm_manager.rpc.auth import WORKER, Caller, set_caller
 from swarm_manager.rpc.leadership import StoreLeadership
@@ -101,6 +101,19 @@ async def scene() -> AsyncIterator[Scene]:
 async def test_an_unchanged_node_costs_no_assignment_no_status_and_no_write(scene: Scene) -> None:
     first = await scene.connect("n1")
     assert (list(first.set), asks_for_all_statuses(first), scene.store.proposed) == ([], False, [])
+
+
+async def test_a_daemon_that_awaits_its_first_message_is_heard_by_its_boot_id(scene):
+    async def heartbeat(boot_id):
+        yield HeartbeatRequest(boot_id=boot_id)
+
+    set_caller(Caller(WORKER, "n1"))
+    stream = scene.rpcs.Session(SessionRequest(boot_id=7))
+    await anext(stream)
+    assert (await anext(scene.rpcs.Heartbeat(heartbeat(7)))).HasField("period")
+    for other in (0, 8):
+        with pytest.raises(NotFoundError):
+            await anext(scene.rpcs.Heartbeat(heartbeat(other)))
 
 
 async def test_an_empty_message_follows_a_large_one(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

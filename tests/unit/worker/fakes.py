@@ -187,6 +187,7 @@ class FakeLeader(DispatcherServicer):
         self.descriptions: list[NodeDescription] = []
         self.heartbeats = 0
         self.heartbeat_period_ms = 50
+        self.heartbeats_before_first = 0  # the first message is on its way until so many have come
         self.known = True
         self.ends_heartbeats = False  # their stream, after the next answer
         self.refuse_reports = False
@@ -223,6 +224,9 @@ class FakeLeader(DispatcherServicer):
         first = SessionMessage(session_id=self.session, term=self.term, full=True, set=self.full, sequence=1)
         first.heartbeat_period.FromMilliseconds(self.heartbeat_period_ms)
         await self.answers.wait()
+        if self.heartbeats_before_first:
+            await context.send_initial_metadata(())
+            await self.until(lambda: self.heartbeats >= self.heartbeats_before_first)
         yield first
         while (message := await self.messages.get()) is not None:
             message.session_id, message.term = self.session, message.term or self.term
@@ -233,7 +237,7 @@ class FakeLeader(DispatcherServicer):
     ) -> AsyncIterator[HeartbeatResponse]:
         async for one in request:
             await self._refuse_unless_leading(context)
-            await self._check(one.session_id, context)
+            await self._check(self.session if one.boot_id else one.session_id, context)
             await self.answers.wait()
             self.heartbeats += 1
             self.applied_sequence = one.applied_sequence

@@ -238,6 +238,15 @@ async def test_a_slow_leader_that_another_manager_names_is_waited_for(
             assert worker.session.leader == address
 
 
+async def test_a_first_message_may_take_as_long_as_the_leader_answers_heartbeats(tmp_path, monkeypatch):
+    monkeypatch.setattr("swarm_worker.manager_link.session.MAX_OPEN_TIMEOUT_S", 4)
+    leader = FakeLeader()
+    leader.heartbeats_before_first = 6
+    async with served(leader) as address, node(tmp_path, address) as worker, asyncio.timeout(60):
+        await worker.session.connected.wait()
+    assert len(leader.requests) == 1
+
+
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarm_worker.manager_link.heartbeats.MIN_TIMEOUT_S", 0.1)

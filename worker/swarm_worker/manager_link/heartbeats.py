@@ -177,5 +177,19 @@ class Heartbeats:
         return SessionError(f"the manager at {self._address} does not answer heartbeats")
 
 
+async def beat_until_refused(stub: "DispatcherAsyncStub", boot_id: int, on_answer: Callable[[], None]) -> None:
+    """Send heartbeats for a session whose first message, which has the session's id, has not arrived yet."""
+    call = stub.Heartbeat()  # type: ignore[call-arg]  # as above
+    try:
+        with contextlib.suppress(grpc.aio.AioRpcError):
+            await call.write(HeartbeatRequest(boot_id=boot_id))
+            while isinstance(await call.read(), HeartbeatResponse):
+                on_answer()
+                await asyncio.sleep(HEARTBEAT_PERIOD_S)
+                await call.write(HeartbeatRequest(boot_id=boot_id))
+    finally:
+        call.cancel()
+
+
 async def _discard(_leader: str) -> None:
     """A late answer holds no resources."""

@@ -10,7 +10,6 @@ managers, and tells the next leader which assignments it holds.
 
 import asyncio
 import contextlib
-import math
 import random
 import time
 from collections.abc import Callable, Iterable
@@ -40,7 +39,7 @@ from swarm_worker.manager_link.channels import (
     trailer,
 )
 from swarm_worker.manager_link.contact import LeaderContact
-from swarm_worker.manager_link.heartbeats import Heartbeats
+from swarm_worker.manager_link.heartbeats import Heartbeats, beat_until_refused
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
 if TYPE_CHECKING:
@@ -50,6 +49,7 @@ if TYPE_CHECKING:
 
 OPEN_TIMEOUT_S = 2.0  # for a manager to connect and to send the first message; doubled after each timeout
 MAX_OPEN_TIMEOUT_S = 16.0  # a new leader to which a thousand nodes connect at once needs this long
+EARLY_HEARTBEAT_S = 0.5  # a first message that takes longer to arrive is accompanied by heartbeats
 MIN_BACKOFF_S = 0.05
 MAX_BACKOFF_S = 1.0
 MAX_STARTUP_BACKOFF_S = 0.15  # before the first session: a new node's manager is just starting
@@ -241,17 +241,32 @@ class Session:
         A new leader to which a thousand nodes connect needs long for each, and a node that gives up and tries again
         costs it even more.
         """
-        reading, timeout_s = asyncio.ensure_future(call.read()), self._open_timeout_s
-        try:
-            for _ in range(math.ceil(MAX_OPEN_TIMEOUT_S / timeout_s)):
-                await asyncio.wait({reading}, timeout=timeout_s)
-                if reading.done():
-                    return reading.result()
-                if not self._seems_to_lead(address):
-                    break
-        finally:
-            reading.cancel()
-        raise TimeoutError
+        async with asyncio.timeout(MAX_OPEN_TIMEOUT_S) as limit:
+            reading = asyncio.ensure_future(call.read())
+            beating = asyncio.create_task(self._beat_while_receiving(call, address, limit), name="early heartbeats")
+            try:
+                await asyncio.wait({reading}, timeout=self._open_timeout_s)
+                while not reading.done():
+                    if not self._seems_to_lead(address):
+                        raise TimeoutError
+                    await asyncio.wait({reading}, timeout=self._open_timeout_s)
+                return reading.result()
+            finally:
+                reading.cancel()
+                beating.cancel()
+
+    async def _beat_while_receiving(self, call: "Call", address: str, limit: asyncio.Timeout) -> None:
+        """Keep the node up, and its wait going, while a slow line carries the first message with all mounted files."""
+
+        def wait_on() -> None:
+            self._named_leader = address
+            if not limit.expired():
+                limit.reschedule(asyncio.get_running_loop().time() + MAX_OPEN_TIMEOUT_S)
+
+        await call.initial_metadata()  # precedes the message; nodes that only queue must not add to a leader's work
+        await asyncio.sleep(EARLY_HEARTBEAT_S)
+        with contextlib.suppress(SessionError), closed_calls_as_session_errors(address):
+            await beat_until_refused(DispatcherStub(self._pool.to(address)), self._boot_id, wait_on)
 
     def _seems_to_lead(self, address: str) -> bool:
         """Whether another manager has named this one, or it is connected and none has said otherwise."""
