@@ -56,9 +56,9 @@ def hosts_up(name: str, count: int = HOSTS, *, image: str = IMAGE, engine: str |
 
 
 @contextlib.contextmanager
-def both_up(name: str) -> Iterator[tuple[Arena, Raftswarm, DockerSwarm]]:
+def both_up(name: str, count: int = HOSTS) -> Iterator[tuple[Arena, Raftswarm, DockerSwarm]]:
     """Fresh hosts with both orchestrators formed on them."""
-    with hosts_up(name) as arena:
+    with hosts_up(name, count) as arena:
         ours, peer = Raftswarm(arena.hosts), DockerSwarm(arena.hosts)
         ours.form()
         ours.start_daemon_at_boot()
