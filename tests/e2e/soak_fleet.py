@@ -26,15 +26,15 @@ REST_S = 30
 DEADLINE_S = 1800
 #: A node knows every other node and task, so costs that begin like these grow with the cluster. No others should.
 PER_PEER = ("neighbours", "forwarding entries", "firewall elements", "update:")
-PROJECT = f"""
+PROJECT = """
 name: fleet
 services:
   web:
     build: .
     init: true
-    ports: ["{PORT}:80"]
+    ports: ["{port}:80"]
     deploy:
-      update_config: {{parallelism: {FEW}, monitor: 1s}}
+      update_config: {{parallelism: {parallelism}, monitor: 1s}}
 """
 DOCKERFILE = """
 FROM busybox:local
@@ -49,7 +49,6 @@ class Fleet:
         self.testbed, self.folder = testbed, folder
         self.swarm = Swarm(testbed.renew(3, ["busybox:local"]))
         self.swarm.form()
-        (folder / "compose.yaml").write_text(PROJECT)
 
     def grow(self, nodes):
         """Every node gets the base image, because any of them may be the one that builds."""
@@ -58,6 +57,8 @@ class Fleet:
             self.swarm.form()
 
     def deploy(self, release):
+        """An update has as many waves at each size."""
+        (self.folder / "compose.yaml").write_text(PROJECT.format(port=PORT, parallelism=len(self.swarm.hosts)))
         (self.folder / "Dockerfile").write_text(DOCKERFILE.format(release=release))
         scale = f"web={PER_NODE * len(self.swarm.hosts)}"
         words = ("up", "-f", self.folder / "compose.yaml", "--build", "--scale", scale, "--timeout", f"{DEADLINE_S}s")
