@@ -37,3 +37,13 @@ def test_a_listing_imports_nothing_for_deploys_waits_or_templates(
     assert [name for name in imported if name.startswith(_UNUSED)] == []
     assert ("yaml" in imported) == reads_yaml
     assert len([name for name in imported if name.startswith("swarm_")]) <= _MAX_OWN_MODULES
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("cluster")
+def test_up_leaves_the_reading_of_router_labels_to_the_managers(tmp_path):
+    (tmp_path / "compose.yaml").write_text("name: shop\nservices: {web: {image: app}}\n")
+    command = [sys.executable, "-c", _RUN_AND_NAME_MODULES, "up", "-d"]
+    imported = subprocess.run(command, capture_output=True, text=True, check=True, cwd=tmp_path).stderr.split()
+    assert "swarm_api.compose.convert" in imported
+    assert "swarm_api.routing.labels.read" not in imported
