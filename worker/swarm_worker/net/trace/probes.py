@@ -6,7 +6,7 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_api.trace_pb2 import Probe
@@ -59,9 +59,10 @@ def ping(address: str) -> Probe:
 
 def _largest_answered(address: str, sizes: Sequence[int]) -> int:
     """Send a ping of each size, again if none is answered; 0 if none ever is."""
+    sent = {os.urandom(4): size for size in sizes}  # each attempt has the same ids, so a far node's late answer counts
     for _ in range(_ATTEMPTS):
         try:
-            if answered := _exchange(address, sizes):
+            if answered := _exchange(address, sent):
                 return max(answered)
         except OSError as error:
             # A path that reports its smaller MTU is in order: the kernel adapts, as it does for TCP.
@@ -70,10 +71,9 @@ def _largest_answered(address: str, sizes: Sequence[int]) -> int:
     return 0
 
 
-def _exchange(address: str, sizes: Sequence[int]) -> set[int]:
+def _exchange(address: str, sent: Mapping[bytes, int]) -> set[int]:
     family = family_of(address)
     icmp = _ICMP[family]
-    sent = {os.urandom(4): size for size in sizes}
     answered: set[int] = set()
     with socket.socket(family.socket_family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, icmp.protocol) as raw:
         raw.connect((address, 0))
