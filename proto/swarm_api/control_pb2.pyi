@@ -4572,6 +4572,7 @@ class DeployStackResponse(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     UPLOAD_FIELD_NUMBER: _builtins.int
     MISSING_PIECES_FIELD_NUMBER: _builtins.int
+    UNSTORED_BYTES_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4583,6 +4584,8 @@ class DeployStackResponse(_message.Message):
     """in the dry run of a rollback: the revision that it returns to"""
     version: _builtins.int
     """of the state after this write, for `since_version` of WaitServices; 0 in a dry run"""
+    unstored_bytes: _builtins.int
+    """only with `outlines`: the managers have yet to store so much of the files; repeat the request"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     @_builtins.property
@@ -4630,10 +4633,11 @@ class DeployStackResponse(_message.Message):
         version: _builtins.int = ...,
         upload: Global___FolderUpload | None = ...,
         missing_pieces: _abc.Iterable[_builtins.bytes] | None = ...,
+        unstored_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,7 +7,7 @@ An interrupted deploy continues with the parts that are missing.
 from collections.abc import Iterable
 from functools import partial
 
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, FolderUpload, KeptFolder
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, KeptFolder
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG
 from swarm_api.objects_pb2 import Config
@@ -19,16 +19,18 @@ from swarm_manager.control.writes import Decide, rehearse, write
 from swarm_manager.core.project_files.deployed_folders import record_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import RefusedError
+from swarm_manager.rpc.deadline import time_left_s
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
 
 async def store_parts(
-    store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse]
-) -> FolderUpload | None:
-    """Commit the parts that the deploy would create, or return what its client has to upload first.
+    store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse], *, may_pause: bool = False
+) -> DeployStackResponse | None:
+    """Commit the parts that the deploy would create, or return the answer that has its client come again.
 
-    Raises ManagerError if the deploy would be refused.
+    That is for an upload or, with `may_pause`, when half of the caller's time has passed: far managers need longer for
+    all parts than a caller waits. Raises ManagerError if the deploy would be refused.
     """
     is_repeated = store.snapshot.requests.get(request.request_id) is not None
     may_have_parts = request.sent_folders or request.is_before_0_5 or any(map(is_part, request.configs))
@@ -44,8 +46,11 @@ async def store_parts(
 
     response = await rehearse(store, collect)
     if response.HasField("upload"):
-        return response.upload if request.can_upload else None
-    for part in parts:
+        return DeployStackResponse(upload=response.upload) if request.can_upload else None
+    reserve_s = time_left_s() / 2
+    for number, part in enumerate(parts):
+        if may_pause and number and time_left_s() < reserve_s:
+            return DeployStackResponse(unstored_bytes=sum(len(unstored.data) for unstored in parts[number:]))
         await write(store, part, DeployStackResponse, partial(_create, part))
     return None
 

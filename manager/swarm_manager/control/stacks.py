@@ -133,14 +133,14 @@ class StackRpcs(PreparingServicer):
         complete = await self._pieces.complete(self._store.snapshot, request)
         if isinstance(complete, DeployStackResponse):
             return complete
-        return await self._deploy_complete(complete)
+        return await self._deploy_complete(complete, may_pause=bool(request.outlines))
 
     async def SendFilePieces(self, request: SendFilePiecesRequest) -> SendFilePiecesResponse:
         """Keep pieces of files for the caller's next deploy of the stack."""
         self._pieces.receive(self._store.snapshot, request)
         return SendFilePiecesResponse()
 
-    async def _deploy_complete(self, request: DeployStackRequest) -> DeployStackResponse:
+    async def _deploy_complete(self, request: DeployStackRequest, *, may_pause: bool) -> DeployStackResponse:
         check_spec(request)
         follow_checks.admit_request(self._store.snapshot, request)
         loaded, warnings = await self._compose.load(request)
@@ -168,8 +168,8 @@ class StackRpcs(PreparingServicer):
             response.notes.extend(follow_checks.record_attempt(snapshot, changes, prepared.request))
             return response
 
-        if (upload := await store_parts(self._store, prepared.request, decide)) is not None:
-            return DeployStackResponse(upload=upload)
+        if (unfinished := await store_parts(self._store, prepared.request, decide, may_pause=may_pause)) is not None:
+            return unfinished
         deployed = await self._deploy(request, partial(after_uploads, decide))
         if not request.dry_run:
             self._pieces.forget(request.name)

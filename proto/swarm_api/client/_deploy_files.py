@@ -26,12 +26,17 @@ _MAX_PIECES = 64  # of a call
 _MAX_ROUNDS = 4  # a new leader has none of the pieces
 
 
-def send_deploy(connection: ManagerConnection, request: DeployStackRequest, on_sent: OnSent) -> DeployStackResponse:
+def send_deploy(
+    connection: ManagerConnection, request: DeployStackRequest, on_sent: OnSent, on_stored: OnSent
+) -> DeployStackResponse:
     """Return the managers' answer to a deploy.  This takes the files out of the request."""
-    is_large = sum(len(config.data) for config in request.configs) > _SMALL_BYTES
-    pieces = _take_pieces(request) if is_large and connection.has_version(Release(0, 6)) else {}
+    files_bytes = sum(len(config.data) for config in request.configs)
+    pieces = _take_pieces(request) if files_bytes > _SMALL_BYTES and connection.has_version(Release(0, 6)) else {}
     for _ in range(_MAX_ROUNDS):
         response: DeployStackResponse = call_pinning(connection, "DeployStack", request)
+        while response.unstored_bytes:
+            on_stored(max(files_bytes - response.unstored_bytes, 0), files_bytes)
+            response = call_pinning(connection, "DeployStack", request, is_slow=True)
         if not response.missing_pieces:
             return response
         _send_pieces(connection, request.name, [pieces[digest] for digest in response.missing_pieces], on_sent)

@@ -520,11 +520,16 @@ class Stacks(_Resource):
         return Listing(response.stacks, response.version)
 
     def deploy(
-        self, request: api.DeployStackRequest, *, on_sent: Callable[[int, int], object] = lambda _sent, _total: None
+        self,
+        request: api.DeployStackRequest,
+        *,
+        on_sent: Callable[[int, int], object] = lambda _sent, _total: None,
+        on_stored: Callable[[int, int], object] = lambda _stored, _total: None,
     ) -> api.DeployStackResponse:
         """Create or update a stack in one commit; with `dry_run`, only return the changes.
 
-        While large files are sent, `on_sent` gets the bytes that have arrived and those that have to.
+        While large files are sent, `on_sent` gets the bytes that have arrived and those that have to. `on_stored`
+        gets the same while far managers store them.
         """
         from swarm_api.client._deploy_files import send_deploy
 
@@ -537,7 +542,7 @@ class Stacks(_Resource):
             from swarm_api.client.compat.dependencies import settle_dependencies
 
             settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
-        return send_deploy(self._connection, stamped, on_sent)
+        return send_deploy(self._connection, stamped, on_sent, on_stored)
 
     def deploy_compose(
         self,

@@ -9,9 +9,10 @@ _INTERVAL_S = 2.0
 
 
 class SentFilesProgress:
-    """The `on_sent` of one deploy."""
+    """The `on_sent` or the `on_stored` of one deploy."""
 
-    def __init__(self, progress: Progress) -> None:
+    def __init__(self, progress: Progress, verb: str = "Sent") -> None:
+        self._verb = verb
         self._progress = progress
         self._said_at = time.monotonic()
 
@@ -19,4 +20,4 @@ class SentFilesProgress:
         """Report the bytes, unless the last report was only a moment ago."""
         if time.monotonic() - self._said_at >= _INTERVAL_S:
             self._said_at = time.monotonic()
-            self._progress(Event("step", f"Sent {size(sent_bytes)} of {size(total_bytes)} of mounted files"))
+            self._progress(Event("step", f"{self._verb} {size(sent_bytes)} of {size(total_bytes)} of mounted files"))

@@ -93,7 +93,8 @@ def deploy(
 def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress: Progress) -> DeployStackResponse:
     """Deploy, and first upload each folder that the managers ask for."""
     offered = {sent.name: sent for sent in request.sent_folders if sent.node_path}
-    while (response := client.stacks.deploy(request, on_sent=SentFilesProgress(progress))).HasField("upload"):
+    on_sent, on_stored = SentFilesProgress(progress), SentFilesProgress(progress, "Stored")
+    while (response := client.stacks.deploy(request, on_sent=on_sent, on_stored=on_stored)).HasField("upload"):
         if (folder := offered.pop(response.upload.folder, None)) is None:
             raise ComposeError(f"The volume {response.upload.volume} was removed during the deploy; deploy again.")
         upload_folder(client, folder, response.upload, progress)

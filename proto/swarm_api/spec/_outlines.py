@@ -12,7 +12,7 @@ from swarm_api.spec.archives import PART_BYTES, join
 from swarm_api.specs_pb2 import ConfigSpec
 
 PIECE_BYTES = 64 * 1024
-_MIN_PIECE_BYTES = 128  # a digest would save nothing
+_MIN_PIECE_BYTES = 32  # a digest would save nothing
 
 Pieces = Mapping[bytes, bytes]  #: by their digests
 

@@ -1,5 +1,6 @@
 """A deploy sends only those pieces of its files that the managers lack."""
 
+import itertools
 import random
 
 import grpc
@@ -8,7 +9,7 @@ from swarm_api.client.errors import InvalidRequestError, RequestError
 from swarm_api.control_pb2 import DeployStackRequest, SendFilePiecesRequest
 from swarm_api.kinds import CONFIG
 from swarm_api.spec._outlines import PIECE_BYTES, digest_of
-from swarm_api.spec.archives import archives_of, join
+from swarm_api.spec.archives import PART_BYTES, archives_of, join
 from swarm_manager.rpc.status import StatusError
 
 pytestmark = pytest.mark.long
@@ -55,6 +56,28 @@ def test_a_small_file_is_not_sent_twice_either(world):
     (checkout.folder / "logo.png").write_bytes(picture(1, 200_000))
     world.up(checkout)
     assert bytes_of_deploy(world, checkout) < 10_000
+
+
+@pytest.mark.parametrize("mount", MOUNTS)
+def test_tiny_files_are_not_sent_twice(world, mount):
+    files = {f"site/{number}.txt": picture(number, 100).decode() for number in range(500)}
+    checkout = world.checkout("laptop", files, mount=mount)
+    world.up(checkout)
+    world.cluster.requests.clear()
+    world.up(checkout)
+    assert not any(picture(7, 100) in request.SerializeToString() for request in world.cluster.requests)
+    assert stored_files(world)["7.txt"] == picture(7, 100)
+
+
+@pytest.mark.parametrize("mount", MOUNTS)
+def test_managers_that_run_out_of_time_store_the_rest_in_further_calls(world, mount, monkeypatch):
+    time_left = itertools.cycle([10, 1])
+    monkeypatch.setattr("swarm_manager.control.archive_parts.time_left_s", lambda: next(time_left))
+    world.up(site_of(world, mount))
+    deploys = [request for request in world.cluster.requests if isinstance(request, DeployStackRequest)]
+    assert len(deploys) > 2 * SIZE_BYTES / PART_BYTES
+    assert stored_files(world)["a.jpg"] == picture(1)
+    assert stored_files(world)["b.jpg"] == picture(2)
 
 
 def test_an_interrupted_deploy_goes_on(world):
