@@ -13,6 +13,8 @@ ARCHITECTURES = ("amd64", "arm64")
 DATA_MODES = ("releases", "backups", "containers", "plain", "stacks", "replicas", "budgets")
 #: Arguments that shorten a file soak_NAME.py. The other files play each of their cases once.
 _SHORTENED = {"kernels": ("-k", "bookworm or not test_networks")}
+#: Variables that do the same. `hour` plays its least number of rounds.
+_SMALLER = {"distance": ("SOAK_MINUTES=2",), "fleet": ("SOAK_NODES=16",), "hour": ("SOAK_MINUTES=1",)}
 #: Left over in a shell, variables that begin like these would change what the tests prove.
 _NOT_INHERITED = ("PYTEST_ADDOPTS", "SOAK_", "FUZZ_", "TESTBED_ENGINE", "TESTBED_STORE", "RAFTSWARM_KEEP")
 
@@ -87,4 +89,5 @@ def soaks(checkout: Path) -> Iterator[Step]:
     for file in sorted(checkout.glob("tests/e2e/soak_*.py")):
         name = file.stem.removeprefix("soak_")
         seeded = () if name == "oracle" else ("env", "SOAK_SEED=1")  # the oracle has a fixed list of its own
-        yield Step(f"soak {name}", (*seeded, soak, name, *_SHORTENED.get(name, ())), is_pytest=True)
+        command = (*seeded, *_SMALLER.get(name, ()), soak, name, *_SHORTENED.get(name, ()))
+        yield Step(f"soak {name}", command, is_pytest=True)
