@@ -1,8 +1,8 @@
 """An hour of examples/shop at a fast pace, in which nothing may grow: `scripts/soak hour`.
 
-`SOAK_MINUTES` is its length, and `SOAK_SAMPLES` the file for the samples. What is kept for days by default is kept for
-minutes here, so that its removal is part of the hour. `SOAK_LEAK_KIB` plants a leak of that size in each daemon and
-round, and the soak must then fail.
+`SOAK_MINUTES` is its length, but it plays at least thirty rounds. `SOAK_SAMPLES` is the file for the samples. What is
+kept for days by default is kept for minutes here, so that its removal is part of the hour. `SOAK_LEAK_KIB` plants a
+leak of that size in each daemon and round, and the soak must then fail.
 """
 
 import itertools
@@ -46,7 +46,7 @@ class _MeteredPremises(Premises):
         return hosts
 
 
-@pytest.mark.timeout(LENGTH_S + 1800)
+@pytest.mark.timeout(LENGTH_S + 5400)
 def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(readings.PROBE), prepend=os.pathsep if "PYTHONPATH" in os.environ else None)
     file = Path(os.environ.get("SOAK_SAMPLES") or tmp_path / "samples.jsonl")
@@ -70,7 +70,7 @@ def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path, monkeypatch:
             failed_steps = Round(week, hook, number).play()
             sample = _sample(premises.hosts, round(time.monotonic() - began), failed_steps)
             print(json.dumps(asdict(sample)), file=output, flush=True)
-            if sample.seconds >= LENGTH_S:
+            if sample.seconds >= LENGTH_S and number >= verdict.MIN_ROUNDS:
                 break
         page.locator("[data-task]").first.wait_for()
 

@@ -38,6 +38,7 @@ def read_heaps(host: Host, leak_kib: int) -> dict[str, int]:
     for program in METRICS_PORTS:
         with socket.socket(socket.AF_UNIX) as probe:
             probe.connect(f"/proc/{host.init().pid}/root/run/swarm-{program}.probe")
+            probe.settimeout(120)
             probe.sendall(str(leak_kib).encode())
             figures |= {f"{program} {name}": amount for name, amount in json.loads(probe.recv(1000)).items()}
     return figures

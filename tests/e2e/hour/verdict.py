@@ -22,6 +22,7 @@ _ROW = "{:<26}" + 4 * "{:>16,}"
 _BOUNDS = {
     "raft bytes": 64 * _MIB,
     "manager stores bytes": 96 * _MIB,
+    "worker stores bytes": 32 * _MIB,
     "daemon logs bytes": 20 * _MIB,
     "build cache bytes": BUILD_CACHE_BYTES,
     "kept logs files": 100,  # those of the last five minutes, so their number follows the pace
@@ -89,7 +90,7 @@ def _total(sample: Sample, name: str) -> int:
 def _noise(name: str, before: int, rounds: int) -> float:
     """Return by how much a flat figure may rise in so many rounds."""
     if name.endswith("heap"):  # about half of the resident memory, and without what the allocators keep
-        return 0.03 * before
+        return 0.01 * before
     if name.endswith(("memory", "bytes")):
         return max(0.05 * before, _MIB)
     if name == "containers files":

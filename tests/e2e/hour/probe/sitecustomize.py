@@ -3,26 +3,33 @@
 Resident memory is too coarse to show a slow leak: the allocators keep what was freed, and the managers' histories fill
 for hours. So this asks both allocators, and takes off the stores that the product cuts at a limit.
 
-The caller says how many KiB to leak with each answer, which shows that the soak notices a leak.
+The caller says how many KiB to leak with each answer, which shows that the soak notices a leak. Each answer also adds
+a line with the number of objects of each type to /run/DAEMON.objects, which helps to find one.
 """
 
 import ctypes
-import dataclasses
 import gc
 import json
+import os
 import re
 import socket
 import sys
 import tempfile
 import threading
-import types
+import traceback
+from collections import Counter
 from pathlib import Path
 
 DAEMONS = ("swarm-manager", "swarm-worker")
-#: The parts of the state that grow up to a limit, as the Raft log and the last commits do.
-HISTORIES = ("audit", "events", "requests", "request_order", "trail")
-#: The manager's Journal and EventRing, by the name of their class.
-stores = {}
+#: By class, the fields that grow up to a limit. docs/internals/testing.md#memory has the limits.
+STORES = {
+    "swarm_manager.core.routes.memo.KeyedMemo": ("_latest",),
+    "swarm_manager.core.state.snapshot.View": ("audit", "events", "requests", "request_order"),
+    "swarm_manager.core.state.trail.Trail": ("earlier",),
+    "swarm_manager.raft.storage.journal.Journal": ("entries",),
+    "swarm_manager.store.event_log.EventRing": ("_batches",),
+    "swarm_worker.core.usage_history.UsageHistory": ("_series",),
+}
 
 
 class MallocFigures(ctypes.Structure):
@@ -61,39 +68,56 @@ def small_object_bytes(libc):
         return int(re.search(r"bytes in allocated blocks\s*=\s*([\d,]+)", report.read())[1].replace(",", ""))
 
 
-def find_stores():
-    for kind, one in {type(one): one for one in gc.get_objects()}.items():
-        stores.update((base.__name__, one) for base in kind.__mro__ if base.__name__ in ("Journal", "EventRing"))
+def heap_bytes(libc):
+    gc.collect()
+    return malloc_bytes(libc) + small_object_bytes(libc)
 
 
-def find_stores_and_freeze(freeze=gc.freeze):
-    """The collector does not list what is frozen."""
-    find_stores()
-    freeze()
+def empty_stores():
+    """Let go of all that the bounded stores and caches hold. The present state stays."""
+    for one in gc.get_objects():
+        for kind in type(one).__mro__:
+            name = f"{kind.__module__}.{kind.__name__}"
+            for field in STORES.get(name, ()):
+                object.__setattr__(one, field, None)
+            if name == "functools._lru_cache_wrapper" and one.cache_info().maxsize:
+                one.cache_clear()
+    if routes := sys.modules.get("swarm_manager.core.routes.declared"):
+        routes._known.clear()
+    re.purge()
 
 
-def reached_bytes(roots, seen):
-    """Return the size of all that `roots` refer to and that is not in `seen`, and add it to `seen`."""
-    unseen, total = list(roots), 0
-    while unseen:
-        one = unseen.pop()
-        if id(one) not in seen and not isinstance(one, type | types.ModuleType | types.FunctionType):
-            seen.add(id(one))
-            total += sys.getsizeof(one)
-            unseen += gc.get_referents(one)
-    return total
+def grow_table_of_names():
+    """Python's table of interned names doubles once, when pathlib has passed enough new ones through it."""
+    for number in range(200_000):
+        sys.intern(f"name {number}")
 
 
-def stores_bytes():
-    """Return what only the bounded stores hold. The present state is not part of that."""
-    find_stores()
-    if not stores:
-        return 0
-    commits = list(stores["EventRing"]._batches)
-    state = commits[-1].snapshot
-    seen = set()
-    reached_bytes((getattr(state, one.name) for one in dataclasses.fields(state) if one.name not in HISTORIES), seen)
-    return reached_bytes([stores["Journal"].entries, commits], seen)
+def measure(libc, daemon):
+    """Return the heap without the bounded stores, and what these held. Only a copy of a daemon survives this."""
+    gc.unfreeze()  # the collector does not list what is frozen
+    grow_table_of_names()
+    whole = heap_bytes(libc)
+    empty_stores()
+    rest = heap_bytes(libc)
+    counts = Counter(type(one).__qualname__ for one in gc.get_objects())
+    with Path(f"/run/{daemon}.objects").open("a") as file:
+        print(json.dumps(counts), file=file)
+    return {"heap": rest, "stores bytes": max(whole - rest, 0)}
+
+
+def answer_from_a_copy(caller, libc, daemon):
+    """Python cannot size protobuf's messages, so a store is measured by what emptying it frees."""
+    gc.collect()  # the copy must not run the finalizers of the daemon's garbage
+    copy = os.fork()
+    if copy == 0:
+        try:
+            caller.sendall(json.dumps(measure(libc, daemon)).encode())
+        except (OSError, LookupError, AttributeError):
+            traceback.print_exc()
+        finally:
+            os._exit(0)
+    os.waitpid(copy, 0)
 
 
 def serve(daemon):
@@ -104,17 +128,13 @@ def serve(daemon):
         while True:
             with server.accept()[0] as caller:
                 leaked.append(b"x" * 1024 * int(caller.recv(100)))
-                gc.collect()
-                heap = malloc_bytes(libc) + small_object_bytes(libc)
-                bounded = stores_bytes()
-                caller.sendall(json.dumps({"heap": heap - bounded, "stores bytes": bounded}).encode())
+                answer_from_a_copy(caller, libc, daemon)
 
 
 def start():
     words = [Path(word).name for word in sys.orig_argv[1:3]]
     for daemon in DAEMONS:
         if words in ([daemon, "run"], [daemon, "--state-dir"]):
-            gc.freeze = find_stores_and_freeze
             threading.Thread(target=serve, args=(daemon,), daemon=True).start()
 
 
