@@ -60,6 +60,8 @@ class Network:
         self._now = now
         self.weather = Weather()
         self.newer_link_wins = False
+        self.distance_s = 0.0  # what the links say of themselves; it delays no frame
+        self.are_links_occupied = False
         self.members: dict[str, SimLinks] = {}
         self.cut: dict[tuple[str, str], float] = {}  # direction: since
         self._links: dict[Pair, int] = {}
@@ -224,6 +226,12 @@ class SimLinks:
 
     def backlog_bytes(self, peer: str) -> int:
         return 0
+
+    def distance_s(self, peer: str) -> float:
+        return self._network.distance_s
+
+    def is_occupied(self, peer: str) -> bool:
+        return self._network.are_links_occupied and self._network.linked(self.node_id, self._machine_of(peer))
 
     def drop(self, peer: str, reason: str) -> None:
         self._network.close(self.node_id, self._machine_of(peer))

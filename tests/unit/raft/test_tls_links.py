@@ -214,3 +214,11 @@ def test_a_link_ends_when_its_peer_is_no_longer_admitted(sides: tuple[Side, Side
     one.identity.admits = lambda _, shown: shown != other.identity.certificate_der
     one.links.tick()
     assert one.recorder.up == []
+
+
+def test_near_managers_get_no_more_time(sides):
+    one, other = sides
+    poll_until_linked(one, other)
+    peer = other.identity.node_id
+    assert one.links.distance_s(peer) == 0
+    assert not one.links.is_occupied(peer)

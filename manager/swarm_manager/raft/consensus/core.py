@@ -145,6 +145,7 @@ class RaftCore(RaftEngine):
         self._watch_leadership()
 
     def before_tick(self) -> None:
+        self._excuse_occupied_links()
         self.pre_vote.answer_requests()
         self.snapshot_receiver.advance()
         self.message_filter.release_acks()
@@ -331,6 +332,21 @@ class RaftCore(RaftEngine):
     def leader_heard(self) -> None:
         """A leader of at least our term sent something."""
         self.pre_vote.leader_heard()
+
+    def distance_s(self, peer: str) -> float:
+        """Return the round trip to a far member; 0 for a near one."""
+        return self.transport.distance_s(peer)
+
+    def _excuse_occupied_links(self) -> None:
+        """Count a member as heard while a large entry, which takes seconds on a far line, holds up the heartbeats."""
+        overdue = self.now() - 1.5 * self.config.heartbeat_s
+        if self.is_leader:
+            for peer in self.responding():
+                if (self.last_response_s(peer) or overdue) < overdue and self.transport.is_occupied(peer):
+                    self.note_response(peer)
+        elif self.pre_vote.heard_at < overdue and self.leader_id and self.transport.is_occupied(self.leader_id):
+            self.leader_heard()
+            self.postpone_election()
 
     def leader_is_known(self) -> bool:
         """Whether this member leads or has heard a leader lately."""

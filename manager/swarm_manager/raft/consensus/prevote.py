@@ -25,6 +25,8 @@ from swarm_manager.raft.storage.journal import Journal
 
 _NEVER = float("-inf")
 _HIDDEN = float("inf")
+_ROUND_TRIPS_OF_A_LOSS = 4  # on a far line, TCP needs longer than an election timeout to repeat a lost heartbeat
+_MAX_RESENDING_S = 1.2
 _TURN_S = 0.01  # between the members' requests after the link to the leader has closed
 
 
@@ -194,4 +196,7 @@ class PreVote:
         raft = self._raft
         if raft.leader_id is None:  # the one that was heard led an earlier term
             return False
-        return raft.is_leader or raft.now() - self._heard_at < self._election_min_s
+        if raft.is_leader:
+            return True
+        resending_s = min(_ROUND_TRIPS_OF_A_LOSS * raft.distance_s(raft.leader_id), _MAX_RESENDING_S)
+        return raft.now() - self._heard_at < self._election_min_s + resending_s

@@ -333,6 +333,10 @@ class RaftEngine(SyncObj):  # type: ignore[misc] # pysyncobj has no types
         when: float | None = self._SyncObj__lastResponseTime.get(node_id)
         return when
 
+    def note_response(self, node_id: str) -> None:
+        """Let a leader count this node as heard from now."""
+        self._SyncObj__lastResponseTime[node_id] = upstream.monotonicTime()
+
     def park(self, node_id: str) -> None:
         """Send this node nothing until `unpark`."""
         self._SyncObj__connectedNodes.discard(node_id)

@@ -292,6 +292,14 @@ class RaftTransport(Transport):  # type: ignore[misc] # pysyncobj has no types
         """Whether this member has a link that takes more."""
         return peer in self._members and peer not in self._congested
 
+    def distance_s(self, peer: str) -> float:
+        """Return the round trip to a far member; 0 for a near one."""
+        return self._links.distance_s(peer)
+
+    def is_occupied(self, peer: str) -> bool:
+        """Return whether a far member's messages wait behind a large one."""
+        return self._links.is_occupied(peer)
+
     def resume_drained(self) -> None:
         """Replicate again to the members whose backlog has drained."""
         for peer in [p for p in self._congested if self._links.backlog_bytes(p) < LOW_WATER_BYTES]:

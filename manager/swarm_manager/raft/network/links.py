@@ -31,6 +31,12 @@ class Links(Protocol):
     def backlog_bytes(self, peer: str) -> int:
         """How much is queued for this peer and not yet accepted by the socket."""
 
+    def distance_s(self, peer: str) -> float:
+        """Return the round trip to a far peer; 0 for a near one."""
+
+    def is_occupied(self, peer: str) -> bool:
+        """Return whether messages from or to a far peer wait behind a large frame. A silent link goes down anyway."""
+
     def drop(self, peer: str, reason: str) -> None:
         """Close the link, after sending what is queued if possible."""
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from swarm_manager.raft.network.poller import READ, WRITE, Poller
+from swarm_manager.raft.network.tcp_facts import least_round_trip_s, unacknowledged_bytes
 from swarm_manager.raft.network.tls_identity import TlsIdentity
 
 _LENGTH = struct.Struct(">I")
@@ -79,6 +80,18 @@ class TlsLink:
         self.sent_at = now
         if self.state == "up" and was_idle:
             self._guarded(self._flush)
+
+    @property
+    def round_trip_s(self) -> float:
+        """The round trip of the line."""
+        return least_round_trip_s(self._socket) if self.state == "up" else 0.0
+
+    @property
+    def carries_large_frame(self) -> bool:
+        """Whether a frame has arrived in part, or more than a TLS record is on its way to the peer."""
+        if self.state != "up":
+            return False
+        return bool(self._inbox) or self.outbox_bytes + unacknowledged_bytes(self._socket) > _READ_BYTES
 
     def close(self, reason: str) -> None:
         """Close the socket; the owner is notified once."""

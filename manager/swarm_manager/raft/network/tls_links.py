@@ -28,6 +28,7 @@ from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.network.tls_link import ANY_MEMBER, NOT_ADMITTED, TlsLink
 
 _log = logging.getLogger(__name__)
+_NEAR_S = 0.02  # the timeouts have room for this round trip
 PING_S = 0.5
 DEAD_S = 2.5
 RETRY_S = 0.1
@@ -132,6 +133,16 @@ class TlsLinks:
         """What the socket has not accepted yet."""
         link = self._links.get(peer)
         return link.outbox_bytes if link else 0
+
+    def distance_s(self, peer: str) -> float:
+        """Return the round trip to a far peer; 0 for a near one."""
+        link = self._links.get(peer)
+        round_trip_s = link.round_trip_s if link else 0.0
+        return round_trip_s if round_trip_s > _NEAR_S else 0.0
+
+    def is_occupied(self, peer: str) -> bool:
+        """Return whether messages from or to a far peer wait behind a large frame."""
+        return bool(self.distance_s(peer)) and self._links[peer].carries_large_frame
 
     def drop(self, peer: str, reason: str) -> None:
         """Close the link to this peer."""
