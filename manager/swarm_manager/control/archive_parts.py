@@ -50,9 +50,13 @@ async def store_parts(
     reserve_s = time_left_s() / 2
     for number, part in enumerate(parts):
         if may_pause and number and time_left_s() < reserve_s:
-            return DeployStackResponse(unstored_bytes=sum(len(unstored.data) for unstored in parts[number:]))
+            return _paused(parts[number:])
         await write(store, part, DeployStackResponse, partial(_create, part))
     return None
+
+
+def _paused(unstored: Iterable[ConfigSpec]) -> DeployStackResponse:
+    return DeployStackResponse(unstored_bytes=sum(len(part.data) for part in unstored))
 
 
 def after_uploads(

@@ -32,8 +32,8 @@ def send_deploy(
     """Return the managers' answer to a deploy.  This takes the files out of the request."""
     files_bytes = sum(len(config.data) for config in request.configs)
     pieces = _take_pieces(request) if files_bytes > _SMALL_BYTES and connection.has_version(Release(0, 6)) else {}
-    for _ in range(_MAX_ROUNDS):
-        response: DeployStackResponse = call_pinning(connection, "DeployStack", request)
+    for sent_rounds in range(_MAX_ROUNDS):
+        response: DeployStackResponse = call_pinning(connection, "DeployStack", request, is_slow=sent_rounds > 0)
         while response.unstored_bytes:
             on_stored(max(files_bytes - response.unstored_bytes, 0), files_bytes)
             response = call_pinning(connection, "DeployStack", request, is_slow=True)
