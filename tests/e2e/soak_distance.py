@@ -7,6 +7,7 @@ owner keeps full. Every path loses 1 % of its packets, and the overlays are encr
 """
 
 import contextlib
+import hashlib
 import json
 import os
 import time
@@ -36,6 +37,17 @@ STEADY = """
 name: steady
 services:
   web: {image: "busybox:local", pull_policy: never, init: true, command: [httpd, -f], deploy: {replicas: 8}}
+"""
+WITH_FILES = """
+name: files
+services:
+  web:
+    image: busybox:local
+    pull_policy: never
+    init: true
+    command: [httpd, -f]
+    volumes: ["./site:/site:ro"]
+    deploy: {placement: {constraints: [node.role == worker]}}
 """
 SINK = "import socket; c = socket.create_server(('', 9999)).accept()[0]\nwhile c.recv(65536): pass"
 UPLOAD = "import socket, sys; c = socket.create_connection((sys.argv[1], 9999))\nwhile True: c.sendall(bytes(65536))"
@@ -127,7 +139,8 @@ def test_the_cluster_works_up_to_the_bound_of_the_manual(testbed, steady):
     for round_trip_ms in ROUND_TRIPS_MS:
         move_apart(testbed, steady, round_trip_ms)
         elections, replaced = watch(steady, WATCH_S)
-        warns = "A round trip to the manager" in steady.cli("doctor", check=False, timeout_s=DEADLINE_S).stdout
+        findings = steady.cli("doctor", check=False, timeout_s=DEADLINE_S).stdout
+        warns = "A round trip to the manager" in findings
         began = time.monotonic()
         scaled = steady.cli("service", "scale", "--timeout", "60s", f"steady_web={9 + len(works)}", check=False)
         scaled_s = time.monotonic() - began
@@ -138,4 +151,51 @@ def test_the_cluster_works_up_to_the_bound_of_the_manual(testbed, steady):
             flush=True,
         )
         assert warns
+        assert "let ICMP pass" not in findings or round_trip_ms > 700
     assert works[ROUND_TRIPS_MS[0]]
+
+
+def project_with_files(folder):
+    """Write a project that mounts 18 MB, and return its compose file."""
+    (folder / "site").mkdir()
+    for number in range(40):
+        (folder / "site" / f"{number:02}.jpg").write_bytes(os.urandom(450_000))
+    (folder / "compose.yaml").write_text(WITH_FILES)
+    return folder / "compose.yaml"
+
+
+def assert_has_the_files(swarm, folder):
+    sent = b"".join(file.read_bytes() for file in sorted(folder.glob("site/*")))
+    mounted = swarm.cli("exec", "files_web", "sh", "-c", "cat /site/* | sha256sum").stdout
+    assert mounted.split()[0] == hashlib.sha256(sent).hexdigest()
+
+
+@pytest.mark.timeout(900)
+def test_a_worker_that_restarts_behind_a_slow_line_keeps_its_task(testbed, tmp_path):
+    """Its daemon has to fetch the mounted files again, which takes half a minute."""
+    swarm = Swarm(testbed.renew(2, ["busybox:local"]), managers=1)
+    swarm.form()
+    manager, worker = swarm.hosts
+    swarm.cli("up", "-f", project_with_files(tmp_path))
+    make_far(testbed.layout, manager.name, Line(30, upload_mbit=5))
+    time.sleep(10)
+    before = containers(swarm)
+    worker.kill("swarm-worker")
+    swarm.start_daemon(worker)
+    time.sleep(60)
+    assert_has_the_files(swarm, tmp_path)
+    assert containers(swarm) == before
+
+
+@pytest.mark.timeout(900)
+def test_far_managers_store_a_large_deploy(testbed, tmp_path):
+    """That takes longer than any one call may."""
+    swarm = Swarm(testbed.renew(4, ["busybox:local"]))
+    swarm.form()
+    file = project_with_files(tmp_path)
+    for manager in swarm.managers:
+        make_far(testbed.layout, manager.name, Line(80, 1, LOSS))
+    time.sleep(10)
+    deployed = swarm.cli("up", "-f", file, timeout_s=600)
+    print(deployed.stderr)
+    assert_has_the_files(swarm, tmp_path)
