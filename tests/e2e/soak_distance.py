@@ -98,8 +98,12 @@ def steady(testbed, tmp_path_factory):
 
 
 def move_apart(testbed, swarm, round_trip_ms):
+    """The managers start again, because a connection remembers its shortest round trip for minutes."""
     for host in swarm.hosts:
         make_far(testbed.layout, host.name, Line(round_trip_ms / 2, round_trip_ms / 80, LOSS))
+    for manager in swarm.managers:
+        manager.kill("swarm-manager")
+    swarm.wait(swarm.leader, "a leader", DEADLINE_S)
 
 
 def election(swarm):
@@ -193,9 +197,10 @@ def test_far_managers_store_a_large_deploy(testbed, tmp_path):
     swarm = Swarm(testbed.renew(4, ["busybox:local"]))
     swarm.form()
     file = project_with_files(tmp_path)
-    for manager in swarm.managers:
-        make_far(testbed.layout, manager.name, Line(80, 1, LOSS))
+    move_apart(testbed, swarm, 160)
     time.sleep(10)
+    term = election(swarm)
     deployed = swarm.cli("up", "-f", file, timeout_s=600)
     print(deployed.stderr)
+    assert election(swarm) == term
     assert_has_the_files(swarm, tmp_path)
