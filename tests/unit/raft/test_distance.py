@@ -32,7 +32,7 @@ def test_far_voters_wait_for_a_heartbeat_that_is_sent_again(distance_s, survives
 
 
 @pytest.mark.parametrize("is_occupied", [False, True])
-def test_nobody_counts_as_silent_behind_a_large_entry(is_occupied):
+def test_no_one_counts_as_silent_behind_a_large_entry(is_occupied):
     lab = world()
     lab.network.are_links_occupied = is_occupied
     assert survives_silence(lab, 2.3) == is_occupied
