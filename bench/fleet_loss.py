@@ -31,9 +31,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     with both_up(options.testbed, options.nodes) as (arena, ours, peer):
         victims = arena.hosts[-options.lost :]
         our_s = _time_healing(arena, ours, replicas, victims)
-        remove_wholly(ours, _SERVICE)
         in_parallel(arena.testbed.power_on, victims)
         wait_healthy(ours, _DEADLINE_S)
+        remove_wholly(ours, _SERVICE)
         peer_s = _time_healing(arena, peer, replicas, victims)
     what = f"{options.lost} of {options.nodes} nodes powered off, to {replicas} of {replicas} elsewhere"
     report.figures.append(Figure(what, "s", [our_s], [peer_s], peer.name, _AIM))
