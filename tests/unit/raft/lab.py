@@ -31,6 +31,12 @@ def run_until(world: World, condition: Callable[[], Any], limit_s: float = 10.0)
     raise AssertionError("it never came to that: " + world._describe())
 
 
+def wait_s(lab: World, seconds: float) -> None:
+    """Simulate for so many seconds."""
+    start = lab.clock.now
+    run_until(lab, lambda: lab.clock.now > start + seconds, seconds + 1)
+
+
 def leader(world: World) -> SimMember:
     found: SimMember = run_until(
         world, lambda: next((m for m in world.living() if m.core is not None and m.core.is_ready), None)

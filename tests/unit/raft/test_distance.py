@@ -2,12 +2,7 @@
 
 import pytest
 
-from tests.unit.raft.lab import leader, run_until, world
-
-
-def wait_s(lab, seconds):
-    end = lab.clock.now + seconds
-    run_until(lab, lambda: lab.clock.now >= end)
+from tests.unit.raft.lab import leader, run_until, wait_s, world
 
 
 def survives_silence(lab, seconds):

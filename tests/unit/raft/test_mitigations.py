@@ -26,7 +26,7 @@ from swarm_manager.raft.storage.journal import Journal
 
 from tests.sim.oracle import Violation
 from tests.sim.world import ADDRESS, SimMember, World
-from tests.unit.raft.lab import leader, run_until, world, write
+from tests.unit.raft.lab import leader, run_until, wait_s, world, write
 from tests.unit.raft.test_tls_links import Side, poll_until_linked
 
 Check = Callable[[], None]
@@ -42,11 +42,6 @@ def isolate(lab: World, member: SimMember) -> None:
 
 def follower_of(lab: World, first: SimMember) -> SimMember:
     return next(member for member in lab.living() if member is not first)
-
-
-def wait_s(lab: World, seconds: float) -> None:
-    start = lab.clock.now
-    run_until(lab, lambda: lab.clock.now > start + seconds, seconds + 1)
 
 
 # ------------------------------------------------------------------------- a follower that is behind or astray
