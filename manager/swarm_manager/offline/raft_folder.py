@@ -60,7 +60,7 @@ def commit_swap(settings: Settings) -> None:
 def finish_swap(settings: Settings) -> None:
     """Complete a replacement that was committed, and drop one that was not.  OSError when the disk refuses."""
     making, following = _making(settings), settings.new_raft_dir
-    if making.exists():
+    if is_there(making):
         shutil.rmtree(making)
     if is_there(_superseded_mark(settings)):
         settings.members_file.unlink(missing_ok=True)  # first: without data, it must not start as the member it was

@@ -9,6 +9,7 @@ import time
 
 from swarm_api.addresses import raft_address
 from swarm_api.epochs import first_index, first_term, next_epoch
+from swarm_api.files._presence import is_there
 from swarm_api.naming import node_name
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import RecoverRequest, RecoverResponse
@@ -39,7 +40,7 @@ def recover(settings: Settings, request: RecoverRequest) -> RecoverResponse:
     unlock_key = unlock_key_bytes(request.unlock_key) if request.unlock_key else None
     try:
         raft_folder.finish_swap(settings)
-        if not settings.raft_dir.exists():
+        if not is_there(settings.raft_dir):
             raise StartError(f"{settings.raft_dir} does not exist: this node runs no manager, or has lost its data")
         return _recover(settings, node, unlock_key)
     except (OSError, RaftError, codec.SnapshotError) as error:

@@ -6,6 +6,7 @@ the machine's owner did not have.  The others decide whether this manager still 
 node that was removed, whatever its certificate says.
 """
 
+from swarm_api.files._presence import is_folder
 from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.security.identity import ROLE_MANAGER, CertificateError, NodeCredentials
@@ -51,9 +52,11 @@ def reissue(settings: Settings, request: RejoinRequest) -> RejoinResponse:
 
 
 def _read_cluster(settings: Settings, unlock_key: bytes | None) -> Cluster:
-    if not settings.raft_dir.is_dir():
-        raise StartError(f"{settings.raft_dir} does not exist: this manager lost its data, and with it the CA's key")
     try:
+        if not is_folder(settings.raft_dir):
+            raise StartError(
+                f"{settings.raft_dir} does not exist: this manager lost its data, and with it the CA's key"
+            )
         with raft_folder.opened(settings, unlock_key) as disk:
             cluster = read_offline(disk).state.cluster
     except (RaftError, OSError, codec.SnapshotError) as error:

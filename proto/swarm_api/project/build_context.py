@@ -12,6 +12,7 @@ from pathlib import Path
 from swarm_api.client.errors import BuildInputError
 from swarm_api.compose.convert_build import Build
 from swarm_api.defaults import ADDED_DOCKERFILE, MAX_SECRET_SIZE_BYTES
+from swarm_api.files._presence import is_there
 from swarm_api.files.bounded_file import read_bounded
 from swarm_api.files.user_text import decode
 from swarm_api.project.dockerfile import Dockerfile
@@ -63,7 +64,11 @@ def _read_rules(file: Path) -> str:
 def ignored_by(build: Build) -> Ignored:
     """Return the rules for what a build leaves out of its folder."""
     files = Path(f"{build.dockerfile}.dockerignore"), Path(build.context, ".dockerignore")
-    return Ignored(next((_read_rules(file) for file in files if file.exists()), ""))
+    try:
+        found = next(filter(is_there, files), None)
+    except OSError as error:  # without its rules, the build would get the files that they keep back
+        raise BuildInputError(f"{error.filename} cannot be read: {error.strerror}.") from error
+    return Ignored(_read_rules(found) if found else "")
 
 
 class BuildContext:

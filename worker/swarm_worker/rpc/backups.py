@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import IO
 from weakref import WeakValueDictionary
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
 from swarm_api.files.machine_files import on_machine
 from swarm_api.node_backups_pb2 import (
@@ -204,7 +205,7 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     def _is_restored(self, request: RestoreSnapshotRequest) -> bool:
         mark = self._restored_mark(request.volume)
-        return bool(request.id) and mark.exists() and mark.read_bytes() == _signature(request)
+        return bool(request.id) and is_there(mark) and mark.read_bytes() == _signature(request)
 
     def _mark_restored(self, request: RestoreSnapshotRequest) -> None:
         self._paths.restored_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
 
-from swarm_api.files._presence import is_there
+from swarm_api.files._presence import is_folder, is_there
 from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.node_volumes_pb2 import (
     IdentifyDataRequest,
@@ -60,7 +60,7 @@ def _identify_path(path: str) -> FoundData:
     if found.id:
         found.path_kind = PATH_KIND_SHARED if _inspect_paths([path]).shared_paths else PATH_KIND_LOCAL
         with suppress(OSError):  # a file server may distrust root
-            if not on_machine(path).is_dir():
+            if not is_folder(on_machine(path)):
                 found.path_kind = PATH_KIND_FILE
     return found
 

@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 
 import grpc
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
 from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id, short_id
@@ -129,7 +130,7 @@ class VolumeRpcs(ContainerRpcs):
 
     async def _refuse_replaced(self, name: str, folder: Path, handle: int) -> None:
         async with self._writing(name):  # a live backup would take their deletion for just another change
-            if not await _on_thread(lambda: folder.exists() and os.path.samestat(os.fstat(handle), folder.stat())):
+            if not await _on_thread(lambda: is_there(folder) and os.path.samestat(os.fstat(handle), folder.stat())):
                 raise RefusedError(f"Volume {name} was moved, restored or removed while it was read; try again.")
 
     async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
@@ -260,7 +261,7 @@ class VolumeRpcs(ContainerRpcs):
             raise RefusedError(f"It is in use by the container {short_id(others[0])}; remove that.")
         # A deletion that broke off has changed the files, too.
         mark = folder.with_name(f"discarded.{quote(copy.fingerprint, safe='')}")
-        if copy.fingerprint and not mark.exists() and await _on_thread(fingerprint, folder) != copy.fingerprint:
+        if copy.fingerprint and not is_there(mark) and await _on_thread(fingerprint, folder) != copy.fingerprint:
             raise RefusedError(
                 f"It has changed since it was copied; save it, and run 'swarm-cli volume rm --node NODE {copy.volume}'."
             )
@@ -337,7 +338,7 @@ class VolumeRpcs(ContainerRpcs):
             raise RefusedError(f"Volume {name} has a driver or options, so its files are not in a folder of Docker.")
         folder = on_machine(found.mountpoint)
         with explained(name, "read"):
-            if folder.exists() and folder.samefile(self._paths.state_dir):
+            if is_there(folder) and folder.samefile(self._paths.state_dir):
                 raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli backup'.")
         return _Volume(folder, found.labels.get(VOLUME_COPY_LABEL, ""))
 

@@ -7,6 +7,7 @@ noticed here: pinned_binds.py keeps `restricted` tasks from following it.
 
 from collections.abc import Iterable
 
+from swarm_api.files._presence import is_there
 from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import canonical, data_folder, detour, folder_of
@@ -41,7 +42,7 @@ def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> No
 def provide_sources(task: Task, hostname: str) -> None:
     """Make a folder where a bind finds nothing and asks for one; RefusedError, naming the node, for the others."""
     for mount in task.spec.container.mounts:
-        if mount.type != Mount.TYPE_BIND or on_machine(mount.source).exists():
+        if mount.type != Mount.TYPE_BIND or is_there(on_machine(mount.source)):
             continue
         is_only_node = mount.bind_create_on_only_node and task.on_only_node
         # An empty folder cannot stand for the files that a container read on its earlier node.

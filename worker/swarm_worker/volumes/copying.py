@@ -16,6 +16,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
+from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder, write_private
 from swarm_api.node_volumes_pb2 import CopyCheckpoint
 from swarm_api.volumes_pb2 import VolumeChunk
@@ -65,7 +66,7 @@ class Receiver:
         self._staging = Staging(data, "incoming")
         self._set_aside = Staging(removed_files_of(data), "incoming-removed")
         self._note = data.with_name("incoming.progress")
-        self.progress = CopyCheckpoint.FromString(self._note.read_bytes() if self._note.exists() else b"")
+        self.progress = CopyCheckpoint.FromString(self._note.read_bytes() if is_there(self._note) else b"")
         self._has_matched = False
         if not self.progress.chunks:
             self._staging.clear()

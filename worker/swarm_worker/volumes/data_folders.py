@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from swarm_api.files._presence import is_folder, is_there
 from swarm_api.files.machine_files import on_machine, real_path, runs_in_image
 
 from swarm_worker.volumes.entry_swap import undo_entry_swap
@@ -23,7 +24,7 @@ def data_folder(path: str, state_dir: Path, *, follows_links: bool) -> Path:
     if state.is_relative_to(real) or Path(real).is_relative_to(state):
         raise OSError(errno.EPERM, "it has the node's own keys and state")
     folder = on_machine(real)
-    if folder.exists() and not folder.is_dir():
+    if is_there(folder) and not is_folder(folder):
         raise OSError(errno.ENOTDIR, "it is not a folder; mount the folder that it is in")
     return folder
 
@@ -34,7 +35,7 @@ def replaceable_folder(path: str, state_dir: Path, *, follows_links: bool) -> It
     folder = data_folder(path, state_dir, follows_links=follows_links)
     if why := why_irreplaceable(path):
         raise OSError(errno.EXDEV, why)
-    is_new = not folder.exists()
+    is_new = not is_there(folder)
     folder.mkdir(parents=True, exist_ok=True)
     try:
         yield folder

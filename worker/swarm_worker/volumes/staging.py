@@ -73,7 +73,7 @@ class Staging:
     def write(self, chunk: VolumeChunk) -> None:
         """Add files; CallError when the disk is nearly full."""
         require_room(self._data, 0)
-        if not self._files.exists():
+        if not is_there(self._files):
             self._private.mkdir(0o700, exist_ok=True)
             self._files.mkdir()
             self._files.chmod(0o755)
@@ -98,7 +98,7 @@ class Staging:
 
     def clear(self) -> None:
         """Delete the files that are here."""
-        if self._private.exists():
+        if is_there(self._private):
             shutil.rmtree(self._private)
 
 
@@ -107,7 +107,7 @@ def clear_noted(note: Path) -> None:
     try:
         if not note.is_symlink() or is_half_swapped(private := note.readlink()):
             return
-        if private.exists():
+        if is_there(private):
             shutil.rmtree(private)
         if private.parent.name == RESTORES:
             with suppress(OSError):  # other files are kept there
