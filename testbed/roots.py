@@ -11,17 +11,20 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from testbed import stable
 from testbed.apt import debian_source
 from testbed.errors import TestbedError
 from testbed.images.catalogue import cache_folder, locked
 from testbed.process import run
 
 RELEASES = {"bookworm": "3.11", "trixie": "3.13"}  # with the version of its Python
+TESTING = "forky"  # only for soaks: see like_ubuntu.py
 ENGINE_AND_DEPENDENCIES = (
     *("docker.io", "python3", "nftables", "iptables", "iproute2", "conntrack", "kmod", "haproxy"),
     *("restic", "openssh-client", "ca-certificates", "git"),
 )
 _INSTALLED = ("systemd-sysv", "dbus", "openssh-server", "sudo", "iproute2", "procps", "curl")
+_INSTALLED_IN_TESTING = (*_INSTALLED, "passwd", "systemd-resolved", "sudo-rs", "rust-coreutils")
 _OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-tools", "man-db")
 _TIMEOUT_S = 900
 
@@ -59,9 +62,11 @@ rm usr/sbin/policy-rc.d
 
 def layers(release: str, installed: Sequence[str] = ()) -> list[Path]:
     """The folders that make up a root with these further packages, the uppermost first. They must not be changed."""
-    if release not in RELEASES:
-        raise TestbedError(f"there is no root of {release}: there is {', '.join(RELEASES)}")
-    root = cached(release, [_CUSTOMIZE, *_INSTALLED], lambda target: _bootstrap(release, target))
+    if release not in (*RELEASES, TESTING):
+        raise TestbedError(f"there is no root of {release}: there is {', '.join(RELEASES)} and {TESTING}")
+    stable.check_release(release)
+    included = _INSTALLED_IN_TESTING if release == TESTING else _INSTALLED
+    root = cached(release, [_CUSTOMIZE, *included], lambda target: _bootstrap(release, included, target))
     if not installed:
         return [root]
     return [cached(release, [root.name, _INSTALL, *installed], lambda target: _install(root, installed, target)), root]
@@ -80,8 +85,11 @@ def cached(release: str, recipe: Sequence[str], make: Callable[[Path], None]) ->
     return target
 
 
-def _bootstrap(release: str, target: Path) -> None:
-    options = ["--variant=apt", f"--include={','.join(_INSTALLED)}", "--dpkgopt=force-unsafe-io"]
+def _bootstrap(release: str, included: Sequence[str], target: Path) -> None:
+    options = ["--variant=apt", f"--include={','.join(included)}", "--dpkgopt=force-unsafe-io"]
+    # A machine whose mirror lags behind has told its own apt so, and the testing release expires within days.
+    own_settings = run(["apt-config", "dump", "Acquire::Check-Valid-Until"]).stdout.splitlines()
+    options += [f"--aptopt={setting}" for setting in own_settings]
     bootstrap = ["mmdebstrap", *options, f"--customize-hook={_CUSTOMIZE}", release, str(target), debian_source()]
     run(["unshare", "--mount", *bootstrap], timeout_s=_TIMEOUT_S)  # whatever ends it, its mounts end with it
     (target / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/apt ./\n")

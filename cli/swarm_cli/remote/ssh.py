@@ -147,7 +147,8 @@ class Connection:
         if self._is_root:
             return
         # With -k, sudo reads the password every time, so the script never gets it as its input.
-        self._sudo = ["sudo", "-n", "-k"] if password is None else ["sudo", "-S", "-k", "-p", ""]
+        # Not -S, which some versions of Rust's `env` take for their own option.
+        self._sudo = ["sudo", "-n", "-k"] if password is None else ["sudo", "--stdin", "-k", "-p", ""]
         self._password_line = b"" if password is None else f"{password}\n".encode()
         found = self.run("true")
         if found.code == 0:

@@ -1,9 +1,11 @@
 """The README's way from a fresh clone to a running application, on bare machines.
 
-The tests are one story: each leaves the client and the machines as the next one needs them.
+The tests are one story: each leaves the client and the machines as the next one needs them. The machines are
+Debian 12, Debian 13, and one like Ubuntu 26.04.
 """
 
 import re
+import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,10 +13,14 @@ from pathlib import Path
 import pytest
 from swarm_api.releases import RELEASE, VERSION
 
+from testbed import roots
 from testbed.cluster import Testbed
+from testbed.like_ubuntu import make_like_ubuntu
 from testbed.machine import Machine
+from testbed.process import wait_until
 from tests.e2e.fresh_client.client import Client
 from tests.e2e.installing import documented, load_example_base
+from tests.e2e.laptop import replaced
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1800)]
 INSTALL, CLUSTER_UP, UP = re.findall(r"(?m)^[^#\n]+", documented("Install and run", "README.md"))
@@ -23,7 +29,11 @@ CURL = ("curl", "--fail", "--silent", "--retry", "10", "--retry-all-errors")
 
 @pytest.fixture(scope="module")
 def machines(testbed: Testbed) -> list[Machine]:
-    return testbed.renew_machines(["bookworm", "trixie", "bookworm"])
+    made = testbed.renew_machines(["bookworm", "trixie", roots.TESTING])
+    make_like_ubuntu(made[2])
+    for machine in made:
+        machine.copy_in(Path(shutil.which("wireguard-go")).resolve(), "/usr/bin/wireguard-go")  # the kernel may lack it
+    return made
 
 
 @pytest.fixture(scope="module")
@@ -62,17 +72,54 @@ def test_the_cluster_comes_up_with_its_page(client: Client, machines: list[Machi
     assert "function" in served
 
 
-def test_the_example_answers(client: Client, machines: list[Machine], tmp_path: Path) -> None:
-    load_example_base(machines, tmp_path)
-    client.run(f"cd rnn && {UP}")
+@pytest.mark.parametrize(
+    ("question", "answer"),
+    [
+        ("python3 --version", "3.14"),
+        ("sudo --version", "sudo-rs"),
+        ("env --version", "uutils"),
+        ("networkctl status eth0", "eth0.network"),
+        ("cat /etc/resolv.conf", "nameserver 127.0.0.53"),
+        ("docker info", "io.containerd.snapshotter"),
+    ],
+)
+def test_the_third_machine_is_like_ubuntu(machines, question, answer):
+    assert answer in machines[2].shell(f"{question} 2>&1").stdout
+
+
+def assert_the_example_answers(client, machines):
     for machine in machines:
         assert '"visits"' in client.host.run([*CURL, f"http://{machine.address}:8080/"]).stdout
+
+
+def test_the_example_answers(client: Client, machines: list[Machine], tmp_path: Path) -> None:
+    load_example_base(machines, tmp_path)
+    client.run("swarm-cli cluster update --overlay-encryption on")  # the default only if the kernel has WireGuard
+    client.run(f"cd rnn && {UP}")
+    assert_the_example_answers(client, machines)
+    assert machines[2].engine.containers()
+    assert machines[2].shell("wg show sw-wireguard").stdout.count("latest handshake") == 2
+
+
+def test_a_restart_of_networkd_and_resolved_takes_nothing_away(client, machines):
+    like_ubuntu = machines[2]
+    routes = like_ubuntu.shell("ip -4 route").stdout
+    assert "blackhole" in routes, "it keeps packets for a lost tunnel from leaving in the clear"
+    like_ubuntu.shell("systemctl restart systemd-networkd systemd-resolved")
+    wait_until(lambda: "(configured)" in like_ubuntu.shell("networkctl status eth0").stdout, "networkd", 60, 0.5)
+    assert like_ubuntu.shell("ip -4 route").stdout == routes
+    assert_the_example_answers(client, machines)
+    assert "Traceback" not in like_ubuntu.shell("journalctl -u raftswarm").stdout
 
 
 def test_a_machine_without_raftswarm_is_added(client: Client, machines: list[Machine]) -> None:
     client.run("swarm-cli cluster remove --yes --force admin@n3")
     machines[2].shell("apt-get purge -y raftswarm")
-    assert f"install Raftswarm {VERSION}" in client.run("swarm-cli cluster add --role manager admin@n3").stderr
+    add = "swarm-cli cluster add --role manager admin@n3"
+    with replaced(machines[2].path("/etc/sudoers.d/admin"), "admin ALL=(ALL) ALL\n"):
+        assert "sudo needs a password" in client.run(add, code=1).stderr
+        assert "sudo refuses the password" in client.run(f"echo wrong | {add} --sudo-password-stdin", code=1).stderr
+        assert f"install Raftswarm {VERSION}" in client.run(f"echo admin | {add} --sudo-password-stdin").stderr
 
 
 def test_a_newer_client_upgrades_the_machines(client: Client, machines: list[Machine]) -> None:

@@ -31,6 +31,7 @@ _START_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.02
 _HANDSHAKES_INTERVAL_S = 8.0
 _LAST_METRIC = 2**32 - 2
+_KEPT_BY_NETWORKD = "kernel"  # when it restarts, systemd-networkd deletes all other routes that have no device
 _NOT_SUPPORTED = (errno.EOPNOTSUPP, errno.ENOENT)
 
 
@@ -61,7 +62,7 @@ class WireGuard:
             return
         self._applied = None
         with kernel_errors("create the WireGuard device for encrypted networks"), IPRoute() as ip:
-            ip.route("replace", dst=str(ALL_TUNNELS), type="blackhole", priority=_LAST_METRIC)
+            ip.route("replace", dst=str(ALL_TUNNELS), type="blackhole", priority=_LAST_METRIC, proto=_KEPT_BY_NETWORKD)
             if not exists(WIREGUARD_DEVICE):
                 self._create(ip)
             self._configure(tunnels)
