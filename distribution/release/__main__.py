@@ -11,14 +11,14 @@ from distribution.release import ReleaseError
 from distribution.release.clone import Clone
 from distribution.release.procedure import release, run_steps
 from distribution.release.progress import Progress
-from distribution.release.steps import Step, builds, checks, preparations, slow_tests, soaks
+from distribution.release.steps import Step, builds, checks, preparations, soaks
 from testbed.images.catalogue import cache_folder
 from testbed.layout import CHECKOUT
 
 _DESCRIPTION = """\
-Builds the packages and the manual, and runs the tests that CI leaves out and the short form of each soak. When all have
-passed, it fills dist/release and tags the commit in this clone. It needs root and takes hours. After an interruption,
-the same command continues. See docs/internals/testing.md#making-a-release.
+Builds the packages and the manual, and runs the short form of each soak. When all have passed, it fills dist/release
+and tags the commit in this clone. It needs root, and about two hours on two cores. After an interruption, the same
+command continues. See docs/internals/testing.md#making-a-release.
 """
 
 
@@ -51,8 +51,7 @@ def _steps(progress: Progress, words: Sequence[str]) -> list[Step]:
         *checks(),
         *builds(progress.clone.version, progress.files),
         *preparations(),
-        *slow_tests(CHECKOUT),
-        *soaks(CHECKOUT),
+        *soaks(),
     ]
     for word in words:
         if not any(word in step.name for step in steps):

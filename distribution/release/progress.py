@@ -8,13 +8,30 @@ import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from distribution.release import ReleaseError
 from distribution.release.clone import Clone
 from distribution.release.results import Result
 from distribution.release.steps import Step, environment
+
+
+@dataclass(frozen=True)
+class Run:
+    """A step that has been started."""
+
+    step: Step
+    process: subprocess.Popen[bytes]
+    began: float
+    earlier_files: dict[str, int]  #: when each built file was last changed
+
+    def has_ended(self) -> bool:
+        return self.process.poll() is not None
+
+    def interrupt(self) -> None:
+        with suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGINT)
 
 
 class Progress:
@@ -51,19 +68,35 @@ class Progress:
                 raise ReleaseError("another run, or the last step of a killed one, is at work: wait for it") from None
             yield lock.fileno()
 
-    def run(self, step: Step, lock: int) -> Result:
-        """Run a step, and record its result unless the clone has changed meanwhile."""
-        before = self.result(step)
-        failures = before.earlier_failures + before.has_failed if before else 0
+    def start(self, step: Step, lock: int) -> Run:
+        """Start a step. Give the run to `record` when it has ended."""
         report = self._path(step, "xml")
         report.unlink(missing_ok=True)
+        arguments = [f"--junitxml={report}"] if step.is_pytest else []
         earlier_files = self._file_times()
-        began = time.monotonic()
-        code = self._execute(step, [f"--junitxml={report}"] if step.is_pytest else [], lock)
-        result = Result(has_failed=code != 0, seconds=round(time.monotonic() - began), earlier_failures=failures)
-        result.files = sorted(name for name, _ in self._file_times().items() - earlier_files.items())
+        with self.log(step).open("a") as log:
+            process = subprocess.Popen(
+                [*step.command, *arguments],
+                cwd=self.clone.folder,
+                env=environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                pass_fds=[lock],  # a step that outlives us must not run twice at a time
+                start_new_session=True,  # it gets one Ctrl-C, from us: a second would stop it taking its hosts down
+            )
+        return Run(step, process, time.monotonic(), earlier_files)
+
+    def record(self, run: Run) -> Result:
+        """Keep the result of a run that has ended, unless the clone has changed meanwhile."""
+        step = run.step
+        before = self.result(step)
+        failures = before.earlier_failures + before.has_failed if before else 0
+        seconds = round(time.monotonic() - run.began)
+        result = Result(has_failed=run.process.wait() != 0, seconds=seconds, earlier_failures=failures)
+        result.files = sorted(name for name, _ in self._file_times().items() - run.earlier_files.items())
         if step.is_pytest:
-            result.count_tests(report)
+            result.count_tests(self._path(step, "xml"))
         self.clone.require_unchanged()
         for file in self.files.iterdir():  # after a power cut, no result may vouch for half a package
             with file.open("rb") as built:
@@ -76,26 +109,6 @@ class Progress:
 
     def _file_times(self) -> dict[str, int]:
         return {file.name: file.stat().st_ctime_ns for file in self.files.iterdir()}
-
-    def _execute(self, step: Step, arguments: Sequence[str], lock: int) -> int:
-        with self.log(step).open("a") as log:
-            process = subprocess.Popen(
-                [*step.command, *arguments],
-                cwd=self.clone.folder,
-                env=environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                pass_fds=[lock],  # a step that outlives us must not run twice at a time
-                start_new_session=True,  # it gets one Ctrl-C, from us: a second would stop it taking its hosts down
-            )
-        try:
-            return process.wait()
-        except KeyboardInterrupt:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGINT)
-            process.wait()
-            raise
 
     def _path(self, step: Step, extension: str) -> Path:
         stem = step.name.replace("/", ".").replace(" ", "-")

@@ -1,20 +1,15 @@
-"""What a release runs. Test files are found, not listed, so a new one joins by itself."""
+"""What a release runs."""
 
 import os
-import subprocess
+import shlex
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from distribution.release import ReleaseError
+from distribution.release import short_forms
 
 ARCHITECTURES = ("amd64", "arm64")
-DATA_MODES = ("releases", "backups", "containers", "plain", "stacks", "replicas", "budgets")
-#: Arguments that shorten a file soak_NAME.py. The other files play each of their cases once.
-_SHORTENED = {"kernels": ("-k", "bookworm or not test_networks")}
-#: Variables that do the same. `hour` plays its least number of rounds.
-_SMALLER = {"distance": ("SOAK_MINUTES=2",), "fleet": ("SOAK_NODES=16",), "hour": ("SOAK_MINUTES=1",)}
 #: Left over in a shell, variables that begin like these would change what the tests prove.
 _NOT_INHERITED = ("PYTEST_ADDOPTS", "SOAK_", "FUZZ_", "TESTBED_ENGINE", "TESTBED_STORE", "RAFTSWARM_KEEP")
 
@@ -26,6 +21,7 @@ class Step:
     name: str
     command: tuple[str | Path, ...]
     is_pytest: bool = False
+    shares_machine: bool = False  #: another step may run beside it
 
 
 def environment() -> dict[str, str]:
@@ -60,34 +56,14 @@ def preparations() -> Iterator[Step]:
     yield Step("prepare programs", (sys.executable, "-m", "tests.prepare"))
 
 
-def slow_tests(checkout: Path) -> Iterator[Step]:
-    """Yield a step for each file that has a test marked `soak`.
-
-    The whole file runs, because such a test may build on the ones before it.
-    """
-    pytest = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")  # which would write into the clone
-    collect = (*pytest, "--collect-only", "-q", "-m", "soak", "tests")
-    done = subprocess.run(collect, cwd=checkout, env=environment(), capture_output=True, text=True, check=False)
-    listing, _, remarks = done.stdout.partition("\n\n")
-    files = dict.fromkeys(line.partition("::")[0] for line in listing.splitlines() if "::" in line)
-    if done.returncode or not files:
-        raise ReleaseError(f"pytest cannot list the tests marked soak:\n{remarks or listing}{done.stderr}")
-    for file in files:
-        yield Step(file, (*pytest, "-v", file), is_pytest=True)
+def soaks() -> Iterator[Step]:
+    """Yield the short form of each soak."""
+    for name, line in short_forms.ALONE.items():
+        yield _soak(name, line, shares_machine=False)
+    for name, line in short_forms.SIDE_BY_SIDE.items():
+        yield _soak(name, line, shares_machine=True)
 
 
-def soaks(checkout: Path) -> Iterator[Step]:
-    """Yield the short form of each soak. Seeds are fixed, so that a second try meets what failed in the first."""
-    soak = "scripts/soak"
-    yield Step("soak data", (soak, "data", "--seeds", "200"))
-    for mode in DATA_MODES:
-        yield Step(f"soak data {mode}", (soak, "data", "--seeds", "200", f"--{mode}"))
-    yield Step("soak traefik", (soak, "traefik", "--seed", "1", "--rounds", "100"))
-    yield Step("soak network", (soak, "network", "--seconds", "0"))  # each fault once
-    yield Step("soak python", (soak, "python", "-n", "2", "--dist", "loadfile"), is_pytest=True)
-    yield Step("soak containerd", (soak, "containerd"), is_pytest=True)
-    for file in sorted(checkout.glob("tests/e2e/soak_*.py")):
-        name = file.stem.removeprefix("soak_")
-        seeded = () if name == "oracle" else ("env", "SOAK_SEED=1")  # the oracle has a fixed list of its own
-        command = (*seeded, *_SMALLER.get(name, ()), soak, name, *_SHORTENED.get(name, ()))
-        yield Step(f"soak {name}", command, is_pytest=True)
+def _soak(name: str, line: str, *, shares_machine: bool) -> Step:
+    is_pytest = name.split()[0] not in short_forms.WITHOUT_PYTEST
+    return Step(f"soak {name}", ("env", *shlex.split(line)), is_pytest, shares_machine)

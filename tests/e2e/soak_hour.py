@@ -1,8 +1,9 @@
 """An hour of examples/shop at a fast pace, in which nothing may grow: `scripts/soak hour`.
 
-`SOAK_MINUTES` is its length, but it plays at least thirty rounds. `SOAK_SAMPLES` is the file for the samples. What is
-kept for days by default is kept for minutes here, so that its removal is part of the hour. `SOAK_LEAK_KIB` plants a
-leak of that size in each daemon and round, and the soak must then fail.
+`SOAK_MINUTES` is its length, but it plays at least `SOAK_ROUNDS`. That is thirty, because fewer cannot show growth.
+`SOAK_SAMPLES` is the file for the samples. What is kept for days by default is kept for minutes here, so that its
+removal is part of the hour. `SOAK_LEAK_KIB` plants a leak of that size in each daemon and round, and the soak must then
+fail.
 """
 
 import itertools
@@ -17,7 +18,6 @@ import pytest
 from swarm_api.defaults import CONFIG_FILE
 
 from testbed.browser import chromium
-from testbed.cluster import Testbed
 from testbed.hook import Hook
 from testbed.host import Host
 from testbed.process import wait_until
@@ -28,7 +28,9 @@ from tests.e2e.week.play import Week
 from tests.e2e.week.premises import DEADLINE_S, Premises
 
 LENGTH_S = 60 * float(os.environ.get("SOAK_MINUTES") or 60)
+ROUNDS = int(os.environ.get("SOAK_ROUNDS") or verdict.MIN_ROUNDS)
 LEAK_KIB = int(os.environ.get("SOAK_LEAK_KIB") or 0)
+pytestmark = pytest.mark.timeout(LENGTH_S + 5400)
 _SETTINGS = """
 [manager]
 metrics_address = "127.0.0.1:{manager}"
@@ -46,9 +48,17 @@ class _MeteredPremises(Premises):
         return hosts
 
 
-@pytest.mark.timeout(LENGTH_S + 5400)
-def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PYTHONPATH", str(readings.PROBE), prepend=os.pathsep if "PYTHONPATH" in os.environ else None)
+@pytest.fixture(scope="module")
+def probe_in_daemons():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(readings.PROBE), prepend=os.pathsep if "PYTHONPATH" in os.environ else None)
+        yield
+
+
+@pytest.fixture(scope="module")
+def played(testbed, tmp_path_factory, probe_in_daemons):
+    """Play the rounds, and return the week and the samples."""
+    tmp_path = tmp_path_factory.mktemp("hour")
     file = Path(os.environ.get("SOAK_SAMPLES") or tmp_path / "samples.jsonl")
     print(f"The samples are in {file}.")
     premises = _MeteredPremises(testbed, tmp_path)
@@ -70,13 +80,24 @@ def test_nothing_grows_in_an_hour(testbed: Testbed, tmp_path: Path, monkeypatch:
             failed_steps = Round(week, hook, number).play()
             sample = _sample(premises.hosts, round(time.monotonic() - began), failed_steps)
             print(json.dumps(asdict(sample)), file=output, flush=True)
-            if sample.seconds >= LENGTH_S and number >= verdict.MIN_ROUNDS:
+            if sample.seconds >= LENGTH_S and number >= ROUNDS:
                 break
         page.locator("[data-task]").first.wait_for()
 
     samples = verdict.load(file)
     print(verdict.table(samples))
+    return week, samples
+
+
+def test_the_rounds_are_finished_and_no_order_is_lost(played):
+    week, samples = played
     week.judge.check()
+    unfinished = [sample.failed_steps for sample in samples if sample.failed_steps]
+    assert len(unfinished) <= len(samples) // 5, unfinished
+
+
+def test_nothing_grows_in_an_hour(played):
+    _, samples = played
     assert not list(verdict.faults(samples))
 
 

@@ -45,8 +45,12 @@ class Project:
         return Step("sample", (sys.executable, "-m", "pytest", file, *options), is_pytest=True)
 
 
-def step(name: str, script: str = "true") -> Step:
-    return Step(name, ("sh", "-c", f"echo {name} >>../runs; {script}"))
+def step(name: str, script: str = "true", **options) -> Step:
+    return Step(name, ("sh", "-c", f"echo {name} >>../runs; {script}"), **options)
+
+
+def until(file):
+    return f"timeout 60 sh -c 'until [ -e ../{file} ]; do sleep 0.05; done'"
 
 
 @pytest.fixture
@@ -101,6 +105,37 @@ release(Progress(Clone(Path({str(project.folder)!r})), Path({str(project.home)!r
 
     release(project.progress(), steps)
     assert project.runs() == ["a", "b", "b", "c"]
+
+
+def test_two_steps_may_share_the_machine_and_others_have_it_alone(project):
+    steps = [
+        step("first", "sleep 0.3; touch ../first"),
+        step("long", f"test -e ../first && {until('third')} && sleep 0.3 && touch ../long", shares_machine=True),
+        step("second", "sleep 0.3; touch ../second", shares_machine=True),
+        step("third", "test -e ../second && touch ../third", shares_machine=True),
+        step("last", "test -e ../long"),
+    ]
+    run_steps(project.progress(), steps)
+    assert sorted(project.runs()) == ["first", "last", "long", "second", "third"]
+
+
+def test_ctrl_c_lets_both_steps_clean_up_and_counts_neither(project):
+    cleans_up = "trap 'sleep 0.2; echo cleaned >>../runs; exit' INT; touch ../$NAME; {}; while :; do sleep 0.05; done"
+    steps = [
+        step("a", "NAME=a; " + cleans_up.format("true"), shares_machine=True),
+        step("b", "NAME=b; " + cleans_up.format(f"{until('a')}; kill -INT $PPID"), shares_machine=True),
+    ]
+    program = f"""
+import signal
+from pathlib import Path
+from distribution.release.procedure import release
+from distribution.release.progress import Clone, Progress, Step
+signal.signal(signal.SIGINT, signal.default_int_handler)
+release(Progress(Clone(Path({str(project.folder)!r})), Path({str(project.home)!r}, "cache")), {steps!r})
+"""
+    assert subprocess.run([sys.executable, "-c", program], cwd=CHECKOUT, check=False).returncode == -2
+    assert sorted(project.runs()) == ["a", "b", "cleaned", "cleaned"]
+    assert project.progress().report(steps) == "a: not run\nb: not run\n"
 
 
 def test_results_do_not_count_for_another_commit(project):

@@ -1,0 +1,55 @@
+"""The part of each soak that a release runs, as a line of the shell. A test fails until a new soak has one.
+
+Together they have to fit into about two hours on two cores. Seeds are fixed, so that a second try meets what failed in
+the first.
+"""
+
+import shlex
+import sys
+
+_WHOLE_FILE = f"{shlex.quote(sys.executable)} -m pytest -v"  # a test marked `soak` may build on the ones before it
+_DATA_MODES = ("releases", "backups", "containers", "plain", "stacks", "replicas", "budgets")
+
+WITHOUT_PYTEST = ("data", "network", "traefik")
+
+#: These judge times, or need both cores.
+ALONE = {
+    "network": "scripts/soak network --seconds 0 --faults kill,update,leader,power",
+    "fleet": "SOAK_NODES=12 scripts/soak fleet",
+}
+
+#: The longest are first, so that none runs by itself at the end.
+SIDE_BY_SIDE = {
+    "upgrade": "scripts/soak upgrade",
+    "slow fresh_client": f"{_WHOLE_FILE} tests/e2e/fresh_client",
+    "ssh": "scripts/soak ssh -k upgrade_of_five",
+    "week": "SOAK_SEED=1 scripts/soak week",
+    "disaster": "SOAK_SEED=1 scripts/soak disaster",
+    "applications": "SOAK_SEED=1 SOAK_APPLICATIONS=blog SOAK_DAYS=fresh_clone,drain scripts/soak applications",
+    "slow install": f"{_WHOLE_FILE} tests/e2e/test_install.py",
+    "slow upgrade": f"{_WHOLE_FILE} tests/e2e/test_upgrade.py",
+    "machines": "SOAK_SEED=1 scripts/soak machines -k named",
+    "nfs": "scripts/soak nfs",
+    "hour": "SOAK_MINUTES=0 SOAK_ROUNDS=2 scripts/soak hour -k no_order_is_lost",
+    "install": "scripts/soak install -k 'trixie-28-package and (new_user or encrypts) or arm64'",
+    "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
+    "systemd": "scripts/soak systemd -k 'reboot_of_the_leader or restart_of_the_unit'",
+    "reboot": "scripts/soak reboot -k killed_run",
+    "postgres": "scripts/soak postgres -k 'commands_of_the_readme or restore_gives_all_members'",
+    "python": "scripts/soak python 3.14 tests/released tests/unit/worker",
+    "kernels": "scripts/soak kernels -k 'bookworm and just_booted'",
+    "readme": "scripts/soak readme -k copied_clone",
+    "oracle": "SOAK_SEED=0 SOAK_ROUNDS=6 scripts/soak oracle -k is_in_the_manual",
+    "distance": "scripts/soak distance -k far_managers",
+    "firewalls": "scripts/soak firewalls -k 'n{}-on'",
+    "backups": "scripts/soak backups -k 'worker-middle or damaged_pack'",
+    "volumes": "scripts/soak volumes -k 'copying-source or stopping-leader'",
+    "images": "scripts/soak images -k 'damaged_layer or (resumes and sender)'",
+    "builds": "scripts/soak builds -k 'local_build or (loses and builder)'",
+    "disconnect": "scripts/soak disconnect -k a_cable",
+    "streams": "scripts/soak streams -k 'manager_cut_off or worker_frozen'",
+    "containerd": "scripts/soak containerd -n 0 -k test_main_job",
+    "traefik": "scripts/soak traefik --seed 1 --rounds 20",
+    "data": "scripts/soak data --seeds 20",
+    **{f"data {mode}": f"scripts/soak data --seeds 20 --{mode}" for mode in _DATA_MODES},
+}
