@@ -24,7 +24,8 @@ ENGINE_AND_DEPENDENCIES = (
     *("restic", "openssh-client", "ca-certificates", "git"),
 )
 _INSTALLED = ("systemd-sysv", "dbus", "openssh-server", "sudo", "iproute2", "procps", "curl")
-_INSTALLED_IN_TESTING = (*_INSTALLED, "passwd", "systemd-resolved", "sudo-rs", "rust-coreutils")
+# In that release, nothing else depends on passwd and mount.
+_INSTALLED_IN_TESTING = (*_INSTALLED, "passwd", "mount", "systemd-resolved", "sudo-rs", "rust-coreutils")
 _OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-tools", "man-db")
 _TIMEOUT_S = 900
 
