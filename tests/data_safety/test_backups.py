@@ -25,6 +25,7 @@ def test_random_sequences(process, seed):
 
 
 @pytest.mark.parametrize("name", KNOWN)
+@pytest.mark.rest
 def test_sequences_that_have_lost_data(process, name):
     if failure := process.apply(check, (parse(KNOWN[name]), 0)):
         pytest.fail(failure, pytrace=False)

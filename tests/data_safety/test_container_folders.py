@@ -13,6 +13,8 @@ from swarm_manager.errors import RefusedError
 from tests.data_safety.container_run import OF_EACH_MACHINE, ContainerRun, binding
 from tests.data_safety.run import parse, play, seeded_run
 
+pytestmark = pytest.mark.rest
+
 
 @pytest.fixture
 def run():

@@ -54,6 +54,7 @@ def test_random_containers(process: Pool, seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", RARE)
+@pytest.mark.rest
 def test_sequences_that_few_seeds_find(name: str) -> None:
     for seed in range(2):
         play(parse(RARE[name]), seed)
@@ -68,6 +69,7 @@ def test_sequences_that_few_seeds_find(name: str) -> None:
         "release crashes; release good; stack-rollback",
     ],
 )
+@pytest.mark.rest
 def test_everyday_failed_deploys(steps: str) -> None:
     play(parse(f"begin 2 order=stop-first service nothing; {steps}"), 0, ReleaseRun)
 

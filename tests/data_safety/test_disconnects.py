@@ -14,6 +14,8 @@ from tests.data_safety.project import STACK, Entry
 from tests.data_safety.run import Run, parse, play, seeded_run
 from tests.data_safety.world import HOSTS
 
+pytestmark = pytest.mark.rest
+
 DEPLOY = "deploy db none 1 on_disconnect=stop"
 STEPS = (
     *("cut {host}", "silence 20", "silence 50") * 2,

@@ -12,6 +12,7 @@ SEEDS = 6  # `scripts/soak data --plain` tries more
 
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize("kinds", [GOOD, BAD], ids=["good", "bad"])
+@pytest.mark.rest
 def test_every_kind_of_release(process, replicas, kinds):
     steps = parse("; ".join([f"plain {replicas}", *(f"release {kind}" for kind in kinds)]))
     if failure := process.apply(check, (steps, 0)):

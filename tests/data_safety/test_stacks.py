@@ -33,6 +33,7 @@ def test_what_is_reported_is_what_runs(process, story):
     assert process.apply(violation_in, (story,)) == ""
 
 
+@pytest.mark.rest
 def test_a_digest_repeats_and_changes_without_a_rule(process):
     assert process.apply(digest_of, ("stacks", 0)) == process.apply(digest_of, ("stacks", 0))
     rule = next(rule for rule in RULES if rule.endswith("_may_keep"))
@@ -43,6 +44,7 @@ def test_the_listed_rules_exist():
     assert all(callable(function_of(rule)) for rule in RULES)
 
 
+@pytest.mark.rest
 def test_a_leader_may_die_while_it_replaces_a_job_that_waits(process):
     steps = parse(
         "stack front,api,job,db started 3 order=stop-first good; deploy all=moved 0=quits +6; deploy 2=crashes"

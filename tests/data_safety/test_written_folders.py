@@ -18,6 +18,8 @@ from tests.data_safety.folder_ways import LONG, PATH, WAYS, Stack, deploy, hosts
 from tests.data_safety.remedies import with_availability
 from tests.data_safety.run import seeded_run
 
+pytestmark = pytest.mark.rest
+
 TEMPLATE = "/srv/db{{.Task.Slot}}"
 STATES = ("empty everywhere", "files everywhere", "files on one", "only on one")
 EVENTS = (

@@ -166,6 +166,7 @@ def operations_of(verb: Verb) -> st.SearchStrategy[Operation]:
 @pytest.mark.long
 @settings(max_examples=600, deadline=None)
 @given(st.lists(st.sampled_from(list(Verb)).flatmap(operations_of), max_size=5))
+@pytest.mark.rest
 def test_the_search_agrees_with_brute_force_on_anything(operations: list[Operation]) -> None:
     assert linearize(operations).is_complete == brute_force(operations)
 

@@ -22,7 +22,7 @@ from tests.scale.story import first_state
 from tests.unit.manager import stores
 from tests.unit.manager.in_process_manager import CA
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 _, CSR = new_key_and_csr()
 

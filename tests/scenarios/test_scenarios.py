@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.sampling import sampled
 from tests.scenarios.script import replay
 
 SCENARIOS = sorted((Path(__file__).parent / "stories").glob("*.txt"))
@@ -16,7 +17,7 @@ REWRITE = bool(os.environ.get("REWRITE_SCENARIOS"))
     "new_leaders",
     [pytest.param(False, id="one leader"), pytest.param(True, id="a new leader at every plan", marks=pytest.mark.rest)],
 )
-@pytest.mark.parametrize("path", SCENARIOS, ids=[path.stem for path in SCENARIOS])
+@pytest.mark.parametrize("path", sampled(SCENARIOS, short=12), ids=[path.stem for path in SCENARIOS])
 def test_scenario(path: Path, new_leaders: bool) -> None:
     got = replay(path.read_text(), new_leaders=new_leaders)
     if REWRITE and not new_leaders:

@@ -14,6 +14,8 @@ from swarm_manager.raft.consensus.core import RaftCore
 from tests.sim.world import Sabotage, SimMember, World
 from tests.unit.raft import lab
 
+pytestmark = pytest.mark.rest
+
 ENTRIES = 200
 REPLAY_S = 4.0
 TRANSFER_S = 7.0

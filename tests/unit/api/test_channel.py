@@ -22,7 +22,7 @@ from tests.unit.api.conftest import Authority, Start
 from tests.unit.client_clock import ClientClock
 from tests.unit.served_cluster import ServedCluster, Server
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 Endpoints = Callable[..., tuple[Endpoint, ...]]
 

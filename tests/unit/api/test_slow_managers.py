@@ -19,7 +19,7 @@ from swarm_manager.rpc.status import StatusError
 
 from tests.unit.api.conftest import Start
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 Endpoints = Callable[..., tuple[Endpoint, ...]]
 

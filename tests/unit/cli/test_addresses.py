@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-pytestmark = pytest.mark.usefixtures("cluster")
+pytestmark = [pytest.mark.usefixtures("cluster"), pytest.mark.rest]
 SUBNET = {"ipam": {"config": [{"subnet": "172.30.5.0/24"}]}}
 NOWHERE = {"placement": {"constraints": ["node.hostname == none"]}}
 

@@ -19,7 +19,7 @@ from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.manager import stores
 from tests.unit.served_cluster import in_background
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 PATH = "/srv/db"
 PLAIN = {"type": "bind", "source": PATH, "target": "/d"}

@@ -20,7 +20,7 @@ from tests.programs import needs
 from tests.unit.cli.test_scheduled_backups import Shop
 from tests.unit.served_cluster import in_background, on_loop
 
-pytestmark = [needs("restic"), pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [needs("restic"), pytest.mark.long, pytest.mark.timeout(600), pytest.mark.rest]
 
 PASSPHRASE = "correct horse"
 ROWS = random.Random(1).randbytes(300_000)

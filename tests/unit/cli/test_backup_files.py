@@ -25,7 +25,7 @@ from tests.unit.nodes_with_volumes import Node, NodesWithVolumes
 from tests.unit.served_cluster import in_background
 from tests.volume_files import fill
 
-pytestmark = [pytest.mark.long, needs_restic]
+pytestmark = [pytest.mark.long, needs_restic, pytest.mark.rest]
 OF_DUMP = ("--at", "2020-01-01T00:00")
 
 

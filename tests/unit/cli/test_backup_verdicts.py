@@ -20,6 +20,8 @@ from tests.unit.cli.test_new_replicas import preview
 from tests.unit.cli.test_scheduled_backups import FILE, until
 from tests.unit.served_cluster import on_loop
 
+pytestmark = pytest.mark.rest
+
 shop = test_scheduled_backups.shop
 
 

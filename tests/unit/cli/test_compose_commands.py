@@ -15,7 +15,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 FILE = """\
 name: shop

@@ -12,7 +12,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 FILES = Path(__file__).parents[2] / "deletions"
 _ROWS = (line.split("|") for line in (FILES / "recorded.txt").read_text().splitlines()[1:])

@@ -20,6 +20,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.client_clock import ClientClock
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.rest
+
 NO_QUORUM = StatusError(grpc.StatusCode.UNAVAILABLE, "There is no quorum: 2 of 3 managers are gone.")
 
 

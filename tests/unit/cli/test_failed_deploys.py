@@ -11,7 +11,7 @@ from swarm_manager.core.releases import admitted_spec
 
 from tests.unit.served_cluster import on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 FILE = """name: shop
 services:

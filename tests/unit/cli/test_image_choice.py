@@ -21,7 +21,7 @@ from tests.unit.cli.image_nodes import BASE, Nodes
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 ONE, TWO = (digest_of(text) for text in (b"1", b"2"))
 

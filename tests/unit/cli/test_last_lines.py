@@ -11,7 +11,7 @@ from tests.unit.container_logs import Frame
 from tests.unit.core import simulated
 from tests.unit.served_cluster import on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture(autouse=True)

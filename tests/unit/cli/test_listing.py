@@ -15,7 +15,7 @@ from swarm_manager.core.state.objects import copy_of
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture

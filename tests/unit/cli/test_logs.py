@@ -24,7 +24,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.container_logs import STDERR, Frame
 from tests.unit.served_cluster import ServedCluster, on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture(autouse=True)

@@ -19,6 +19,8 @@ from tests.programs import needs
 from tests.unit.cli.test_backup_restores import DUMP, shop
 from tests.unit.served_cluster import in_background, on_loop
 
+pytestmark = pytest.mark.rest
+
 __all__ = ["shop"]
 
 TWO_SERVICES = """

@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED
 
 from tests.unit.cli.image_nodes import Nodes
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture(autouse=True)

@@ -20,7 +20,7 @@ from tests.unit.core.simulated import service_spec
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, Server
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from swarm_api.kinds import VOLUME
 
 from tests.unit.cli.compose_folder import ComposeFolder
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 EMPTY = "A new replica of shop_db gets an empty volume shop_data"
 

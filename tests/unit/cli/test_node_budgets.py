@@ -9,7 +9,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.core.test_node_budgets import database
 from tests.unit.served_cluster import ServedCluster, on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture(autouse=True)

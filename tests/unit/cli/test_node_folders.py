@@ -18,7 +18,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 @pytest.fixture

@@ -34,7 +34,7 @@ from tests.unit.served_cluster import ServedCluster, Server, in_background
 from tests.unit.worker.image_engine import Content, MemoryEngine
 from tests.unit.worker.waiting import until
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(120), pytest.mark.rest]
 
 WEB = Content(bytes(2 * PIECE_BYTES + 1))
 OWN = [("grpc.use_local_subchannel_pool", 1)]  # a channel does not inherit the back-off of the one before

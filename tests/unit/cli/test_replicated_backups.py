@@ -14,6 +14,8 @@ from testbed.postgres_ha import EXAMPLE, LOGINS
 from tests.unit.cli.test_backup_restores import shop as shop
 from tests.unit.cli.test_scheduled_backups import until
 
+pytestmark = pytest.mark.rest
+
 
 @pytest.fixture
 def deploy(cluster, swarm, tmp_path, monkeypatch):

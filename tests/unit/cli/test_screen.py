@@ -27,7 +27,7 @@ from textual.pilot import Pilot
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 DEADLINE_S = 30.0
 

@@ -30,7 +30,7 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
 from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 NAMES = ("db_data", "db_log")
 MOUNTS = [f"--mount=source={name},target=/{name}" for name in NAMES]

@@ -14,6 +14,8 @@ from tests.unit.cli import test_scheduled_backups as scheduled
 from tests.unit.cli.test_scheduled_backups import until
 from tests.unit.served_cluster import on_loop
 
+pytestmark = pytest.mark.rest
+
 FILE = """
 services:
   db: {image: db, volumes: ['data:/data', 'log:/log']}

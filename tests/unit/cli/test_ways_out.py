@@ -23,7 +23,7 @@ from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
 # ruff: noqa: F811 - the fixture
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 class Operator:

@@ -12,7 +12,7 @@ from swarm_manager.core.state.times import SECOND_NS, ns
 from tests.unit.core.simulated import service_spec
 from tests.unit.core.skewed import SkewedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 ERRORS_S = (-3000.0, -600.0, -30.0, 0.0, 30.0, 3000.0)
 

@@ -10,6 +10,8 @@ from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
+pytestmark = pytest.mark.rest
+
 MISTAKES = {
     "constraint": Placement(constraints=["node.labels.disk==sdd"]),
     "max replicas": Placement(max_replicas=1),

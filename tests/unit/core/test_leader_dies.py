@@ -25,7 +25,7 @@ from swarm_manager.time_zones import zone_of
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 class AfterEach:

@@ -11,7 +11,7 @@ from swarm_manager.core.events.nodes import events_of_node
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 STEP_S = 0.5
 

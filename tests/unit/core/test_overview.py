@@ -32,6 +32,8 @@ from swarm_manager.core.state.times import SECOND_NS, ns
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.overview_reader import OverviewReader
 
+pytestmark = pytest.mark.rest
+
 
 class Watched(SimulatedCluster):
     """A cluster of three nodes whose overview someone follows."""

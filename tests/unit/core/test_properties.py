@@ -26,6 +26,8 @@ from swarm_manager.core.state.snapshot import Snapshot
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.core.test_corrections import MISTAKES
 
+pytestmark = pytest.mark.rest
+
 #: Sequences of events per test; more of them find rarer bugs (CORE_EXAMPLES=300).
 EXAMPLES = int(os.environ.get("CORE_EXAMPLES", "8"))
 

@@ -20,6 +20,8 @@ from swarm_manager.core.state.times import SECOND_NS, timestamp
 
 from tests.unit.core.record_history import after_head, objects_of
 
+pytestmark = pytest.mark.rest
+
 DATA = Path(__file__).parents[2] / "data"
 
 

@@ -19,6 +19,8 @@ from swarm_manager.core.state.objects import copy_of
 from tests.unit.core.test_alerts import Watched
 from tests.unit.core.test_routes import routed, running, sent
 
+pytestmark = pytest.mark.rest
+
 REACHED, REFUSED = ProbeRoutesResponse.OUTCOME_REACHED, ProbeRoutesResponse.OUTCOME_REFUSED
 UNANSWERED, NO_TLS = ProbeRoutesResponse.OUTCOME_UNANSWERED, ProbeRoutesResponse.OUTCOME_NO_TLS
 

@@ -24,6 +24,8 @@ from swarm_manager.rpc.authorization import grants
 from tests.unit.manager.in_process_manager import door_to
 from tests.unit.manager.test_standalone_containers import Cluster
 
+pytestmark = pytest.mark.rest
+
 OLD_ID = "0123456789ab"
 ROUTE = {"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`shop.example.com`)"}
 NAMESPACES = {"bob": ["shop"], "eve": ["shop-eu"], "both": ["shop", "shop-eu"]}

@@ -21,7 +21,7 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, Server
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 WEB = "services:\n  web: {image: 'web:1'}\n"
 SHOP = """\

@@ -21,6 +21,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 from tests.unit.core.simulated import SimulatedCluster
 
+pytestmark = pytest.mark.rest
+
 FIRST = """\
 services:
   db: {image: "db:1", ports: ["8001:80"], configs: [settings]}

@@ -19,6 +19,8 @@ from swarm_manager.rpc.status import status_of
 
 from tests.unit.served_cluster import ServedCluster, Server
 
+pytestmark = pytest.mark.rest
+
 
 @pytest.fixture
 def connection(tmp_path: Path) -> Iterator[ManagerConnection]:

@@ -29,6 +29,8 @@ from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.manager.stores import MemoryStore
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.rest
+
 NODES = ("n1", "n2", "n3", "n4")
 
 

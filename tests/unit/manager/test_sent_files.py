@@ -18,7 +18,7 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
 from tests.unit.manager import test_compose_text
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 cluster, stacks = test_compose_text.cluster, test_compose_text.stacks
 
 FILE = "services: {web: {image: web, volumes: ['./site:/site', './key:/key:ro', /cache]}}"

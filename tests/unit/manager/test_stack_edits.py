@@ -24,6 +24,8 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.rest
+
 SHOP = """\
 services:
   web:

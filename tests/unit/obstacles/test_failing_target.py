@@ -23,6 +23,8 @@ from tests.unit.manager.stores import furnished
 from tests.unit.obstacles.modelled_target import Target
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.rest
+
 DAY_S = 86400
 KEPT = 3
 SPEC = {"annotations": {"name": "nas"}, "url": "/nas"}

@@ -21,7 +21,7 @@ from tests.unit.project_folders.world import (
     set_aside,
 )
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it gives files to other users")
 written_or_not = pytest.mark.parametrize("written", [{}, {"log": "line"}], ids=["unwritten", "written"])
 

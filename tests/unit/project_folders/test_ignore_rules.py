@@ -10,7 +10,7 @@ from swarm_api.spec._sent_files import IGNORED
 
 from tests.unit.project_folders.world import Checkout, change
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 FOLDERS = ("", "data/", "data/keep/", "src/", "src/data/")
 FILES = [folder + name for folder in FOLDERS for name in ("a.log", "b c", "été", "README")]
 PATTERNS = (

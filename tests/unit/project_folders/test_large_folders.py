@@ -9,7 +9,7 @@ from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.world import BROKEN, LARGE, files_in, is_unchanged, make_large, problems, set_aside
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 LAYOUTS = {
     "ignored": (["dist"], "./dist:/app", "/app"),
     "without git": (None, "./dist:/app", "/app"),

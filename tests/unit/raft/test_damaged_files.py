@@ -18,6 +18,8 @@ from tests.sim.fake_disk import DurableFiles, FakeDisk
 from tests.unit.mangled import EXAMPLES, damaged, mangled
 from tests.unit.raft.test_journal import INITIAL, fill, journal
 
+pytestmark = pytest.mark.rest
+
 UNLOCK_KEY = b"k" * 32
 JOURNAL = "journal-0000000000000001"
 ENTRIES = 12

@@ -6,7 +6,7 @@ from swarm_manager.raft.config import Member
 from tests.sim.world import ADDRESS
 from tests.unit.raft.lab import leader, run_until, world, write
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 def test_a_leader_with_a_damaged_snapshot_continues_and_serves_a_new_member_from_the_next() -> None:

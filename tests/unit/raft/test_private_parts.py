@@ -24,6 +24,8 @@ from tests.sim.log_workload import LogMachine
 from tests.sim.oracle import Violation
 from tests.unit.raft.lab import leader, run_until, world, write
 
+pytestmark = pytest.mark.rest
+
 Check = Callable[[], None]
 
 

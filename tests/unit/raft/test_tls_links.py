@@ -18,6 +18,8 @@ from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.network.tls_link import MAX_FRAME_BYTES, TlsLink
 from swarm_manager.raft.network.tls_links import MAX_ANONYMOUS, TlsLinks
 
+pytestmark = pytest.mark.rest
+
 CA = pki.create_ca("c", utc_now())
 POLLS = 5000
 

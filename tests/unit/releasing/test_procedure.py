@@ -15,7 +15,7 @@ from distribution.release.steps import Step
 from testbed.layout import CHECKOUT
 from tests.programs import needs
 
-pytestmark = [needs("git"), pytest.mark.long]
+pytestmark = [needs("git"), pytest.mark.long, pytest.mark.rest]
 
 
 class Project:

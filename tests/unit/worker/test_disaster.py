@@ -20,6 +20,8 @@ from tests.unit.worker.fake_ca import FakeCa
 from tests.unit.worker.test_node import Machine, machine
 from tests.unit.worker.test_rejoin import LONG_AGO, files, make_node
 
+pytestmark = pytest.mark.rest
+
 NOWHERE = "127.0.0.1:1"
 
 

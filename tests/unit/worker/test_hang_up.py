@@ -19,6 +19,8 @@ from swarm_worker.core.backup_commands import with_end_mark
 from swarm_worker.rpc import held_processes
 from swarm_worker.rpc.hang_up import hang_up, mark
 
+pytestmark = pytest.mark.rest
+
 # Stands in for the engine and for process 1. It prints the command's pid, then how it ended and what it left.
 _PROCESS_ONE = """
 import ctypes, json, os, subprocess, sys

@@ -31,6 +31,8 @@ from swarm_worker.logs.store import KeptLogs
 
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.rest
+
 BEGIN_NS = 1_700_000_000 * 10**9
 PART = 16 * 1024
 

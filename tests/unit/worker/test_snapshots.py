@@ -26,7 +26,7 @@ from tests.snapshots import completed, needs_restic, new_repository
 from tests.unit.nodes_with_volumes import Node
 from tests.volume_files import described, fill
 
-pytestmark = [pytest.mark.long, needs_restic]
+pytestmark = [pytest.mark.long, needs_restic, pytest.mark.rest]
 
 
 @pytest.fixture(scope="module")

@@ -19,6 +19,8 @@ from tests.snapshots import needs_restic
 from tests.unit.worker.test_snapshots import backups, empty  # noqa: F401 - fixtures
 from tests.volume_files import described
 
+pytestmark = pytest.mark.rest
+
 _DIES_IN_A_SWAP = """
 import os, sys
 from pathlib import Path

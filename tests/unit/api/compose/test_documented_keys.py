@@ -15,6 +15,8 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import load
 from swarm_api.specs_pb2 import DeviceRequest
 
+pytestmark = pytest.mark.rest
+
 PAGE = Path(__file__).parents[4] / "docs/reference/compose.md"
 ROW = re.compile(r"^\| ([a-z_., ]*)\| ((?:`[a-z\d_]+` ?)+) \| (.+) \|$", re.MULTILINE)
 SCHEMA = json.loads(files("swarm_api.compose").joinpath("schema.json").read_text())

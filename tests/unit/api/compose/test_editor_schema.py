@@ -21,6 +21,8 @@ from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
 from tests import manual
 
+pytestmark = pytest.mark.rest
+
 SCHEMA = json.loads(manual.read("reference/x-keys-schema.json"))
 VALIDATOR = Draft7Validator(SCHEMA)
 Key = tuple[str, str]  # a place, as the reader names it, and a key in it

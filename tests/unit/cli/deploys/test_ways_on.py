@@ -5,7 +5,7 @@ from swarm_api.objects_pb2 import UpdateStatus
 
 from tests.unit.served_cluster import on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 ROLLBACKS = ["stack rollback", "service rollback shop_web"]
 

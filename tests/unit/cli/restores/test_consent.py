@@ -10,7 +10,7 @@ from tests.unit.cli.test_backup_restores import DUMP, answer_after
 from tests.unit.cli.test_scheduled_backups import until
 from tests.unit.previous_release import set_cluster_version
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 PAUSE = "{consistency: pause}"
 AUTOMATIC = "{restore_after: 10m}"

@@ -16,7 +16,7 @@ from tests.unit.manager.in_process_manager import RULES
 from tests.unit.overview_reader import OverviewReader
 from tests.unit.served_cluster import in_background, on_loop
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 def read_problems(shop):

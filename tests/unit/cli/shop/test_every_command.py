@@ -5,7 +5,6 @@ import re
 import pytest
 from swarm_api.kinds import USER
 
-from tests.sampling import sampled
 from tests.unit.cli.shop.advice import all_commands, faults_of, parse
 from tests.unit.cli.shop.command_lines import LEFT_OUT, OF_ADMINS, OF_DEPLOYERS, REFUSED
 from tests.unit.cli.shop.running import ADMIN, DEPLOYER, FAILED_DEPLOY, HEALTHY, NODE_DOWN
@@ -43,8 +42,9 @@ def fields(shop, situation, closed_port):
 
 
 @pytest.mark.parametrize("line", LINES)
-@pytest.mark.parametrize("user", sampled([ADMIN, DEPLOYER], short=1), ids=["admin", "deployer"])
-@pytest.mark.parametrize("situation", sampled([HEALTHY, FAILED_DEPLOY, NODE_DOWN], short=1))
+@pytest.mark.parametrize("user", [ADMIN, DEPLOYER], ids=["admin", "deployer"])
+@pytest.mark.parametrize("situation", [HEALTHY, FAILED_DEPLOY, NODE_DOWN])
+@pytest.mark.rest
 def test_a_command_works_or_is_refused_cleanly(shop_in, closed_port, situation, user, line):
     shop = shop_in(situation)
     *preparations, command = line.format(**fields(shop, situation, closed_port)).split(" && ")

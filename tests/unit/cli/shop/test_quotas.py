@@ -10,7 +10,7 @@ from tests.unit.cli.shop.advice import commands_in
 from tests.unit.cli.shop.running import DEPLOYER, HEALTHY, NODE_DOWN
 from tests.unit.cli.shop.test_advice_followed import problems_on_the_page
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 
 def fill_the_state(shop):

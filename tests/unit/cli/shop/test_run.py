@@ -11,7 +11,7 @@ from swarm_api.types_pb2 import NetworkAttachmentConfig
 from tests.unit.cli.shop.advice import commands_in
 from tests.unit.cli.shop.running import DEPLOYER, HEALTHY
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 FEATURES = {
     "route": {"x-routes": ["cache.localhost"], "expose": [80]},

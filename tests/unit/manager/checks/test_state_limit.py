@@ -29,6 +29,8 @@ from swarm_manager.offline.restore import restore
 from tests.unit.manager.stores import MemoryStore, cluster, furnished, node
 from tests.unit.manager.test_restore import a_state, backup_of, held_by, request
 
+pytestmark = pytest.mark.rest
+
 
 class SlowStore(MemoryStore):
     """Lets other writes be decided while one is being committed."""

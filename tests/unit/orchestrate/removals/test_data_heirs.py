@@ -6,6 +6,8 @@ from swarm_api.types_pb2 import TASK_STATE_REJECTED, TASK_STATE_RUNNING
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import RefusedError
 
+pytestmark = pytest.mark.rest
+
 DATA = {"data": {}}
 MIGRATED = {"migrate": {"condition": "service_completed_successfully"}}
 

@@ -5,6 +5,8 @@ from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_api.kinds import name_of
 from swarm_api.types_pb2 import TASK_STATE_REJECTED
 
+pytestmark = pytest.mark.rest
+
 NETWORKS = {"first": {}, "second": {}}
 MIGRATED = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
 #: What keeps a service from its new release.

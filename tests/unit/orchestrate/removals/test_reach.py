@@ -13,6 +13,8 @@ from swarm_manager.core.state.times import SECOND_NS
 
 from tests.unit.orchestrate.reached_stack import ReachedStack
 
+pytestmark = pytest.mark.rest
+
 OFFICE = "192.0.2.0/24"
 
 

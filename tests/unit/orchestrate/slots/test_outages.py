@@ -28,6 +28,8 @@ from swarm_manager.core.state.status import merge_reports, node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
+pytestmark = pytest.mark.rest
+
 MODES = ("replicated", "global", "replicated_job", "global_job")
 
 

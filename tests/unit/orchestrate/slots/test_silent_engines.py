@@ -13,6 +13,8 @@ from swarm_manager.core.state.status import merge_reports, node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, report, service_spec
 
+pytestmark = pytest.mark.rest
+
 LOCAL = Mount(type=Mount.TYPE_VOLUME, source="data", target="/data")
 NFS = Mount(
     type=Mount.TYPE_VOLUME,

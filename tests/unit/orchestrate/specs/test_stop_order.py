@@ -11,6 +11,8 @@ from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
+pytestmark = pytest.mark.rest
+
 End = Callable[..., None]
 CHAIN = ("db", "api", "web")
 

@@ -11,6 +11,8 @@ from tests.data_safety.release_world import release_of
 from tests.data_safety.run import parse, seeded_run
 from tests.data_safety.stack_run import StackRun
 
+pytestmark = pytest.mark.rest
+
 deploys = pytest.mark.parametrize("deploy", ["0=unpushed", "all=good 0=unpushed", "all=good 0=renamed+unpushed"])
 
 

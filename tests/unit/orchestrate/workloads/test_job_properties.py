@@ -14,7 +14,7 @@ from swarm_manager.core.state.objects import copy_of
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.core.test_properties import EXAMPLES, new_cluster, node_events, passing_time, recover
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 TOTAL, AT_ONCE = 4, 2
 Step = Callable[[SimulatedCluster], None]
