@@ -167,6 +167,11 @@ class SentFiles:
         ignores = self._rules.ignores_content if is_folder else self._rules.ignores_file
         return IGNORED if is_of_git(path) or ignores(in_repository) else UNTRACKED
 
+    def has_own_owner(self, path: str) -> bool:
+        """Say whether an entry belongs to another user than its folder."""
+        folder = self.entries.get(posixpath.dirname(path))
+        return folder is not None and folder.uid != self.entries[path].uid
+
     def says_nothing_of(self, path: str, state: int) -> bool:
         """Say whether a missing path in this state may be missing for another reason than that the user deleted it."""
         if self.facts.is_edit or (state != TRACKED and is_within(path, self.left_out)):

@@ -142,6 +142,24 @@ def test_owners_are_set_once(world, written):
 
 
 @needs_root
+@written_or_not
+@pytest.mark.parametrize("name", ["laptop", "clone"])
+def test_a_new_file_keeps_the_owner_that_it_was_given(world, written, name):
+    laptop = world.checkout("laptop", {"work/old": "a"}, [], "./work:/app")
+    world.up(laptop)
+    world.write(written)
+    checkout = laptop if name == "laptop" else world.checkout(name, {"work/old": "a"}, [], "./work:/app")
+    (checkout.folder / "work/uploads").mkdir()
+    chosen = ("key", "uploads", "uploads/logo")
+    for path in ("key", "uploads/logo", "other"):
+        (checkout.folder / "work" / path).write_text("b")
+    for path in chosen:
+        os.chown(checkout.folder / "work" / path, 1001, 1001)
+    world.up(checkout)
+    assert [(world.folder() / path).stat().st_uid for path in (*chosen, "other")] == [1001, 1001, 1001, 0]
+
+
+@needs_root
 def test_read_only_files_keep_their_owner_in_another_users_clone(world):
     for name, uid in (("laptop", 1000), ("clone", 1001)):
         checkout = world.checkout(name, {"conf/old": "a", f"conf/{name}": "b"}, [], "./conf:/c:ro")

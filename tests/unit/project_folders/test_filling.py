@@ -224,3 +224,16 @@ def test_a_damaged_list_costs_no_data(node, text):
     node.write(LIST_NAME, text)
     node.start(PROJECT, is_recorded=True)
     assert node.files() == PROJECT | {"db": "rows"}
+
+
+@pytest.mark.parametrize("checkout", [None, {}], ids=["stored by 0.5", "sent by a client of 0.5"])
+def test_the_caches_of_a_release_of_0_5_still_hold_no_replica(tmp_path, checkout):
+    node = Node(tmp_path)
+    node.checkout = checkout
+    node.start(PROJECT)
+    node.write("server.pid", "1")
+    node.write(".cache/page", "text")
+    node.start(PROJECT, "worker")
+    assert not node.is_written()
+    node.write("upload", "photo")
+    assert node.is_written()

@@ -161,6 +161,7 @@ class _Volume:
                 left.unlink()
         filled_ns = (time.time_ns() - _AGE_NS) // 10**9 * 10**9
         listed = SentList(self._format(sent), self._release, self._task.spec_version.index)
+        listed.ignores_caches = not sent.facts.path
         for path, entry in sent.entries.items():
             record = Record(entry_digest(path, entry), entry.mode, entry.modified_ns or filled_ns, entry.git)
             self._files.write(path, entry, _access_of(entry), record.modified_ns, is_synced=False)

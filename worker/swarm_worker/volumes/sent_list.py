@@ -22,6 +22,7 @@ from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
 from swarm_api.spec._sent_files import FOLDER, LIST_NAME
 from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
+from swarm_api.spec.project_folders import is_cache
 
 from swarm_worker.core.sent_files import Record
 from swarm_worker.volumes.folder_files import FolderFiles, digest_at, entries, read_regular
@@ -55,6 +56,7 @@ class SentList:
     mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
     is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
+    ignores_caches: bool = False  #: a client of 0.5 sent the files, and its services spread although they write caches
     overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
     last_overwrite: Overwrite = field(default_factory=lambda: Overwrite("", "", {}))
     uploads: dict[str, list[str]] = field(default_factory=dict)  #: the ids of those that have replaced each path
@@ -118,6 +120,7 @@ def _decoded(stored: dict[str, Any]) -> SentList:
         mount_points=list(map(str, stored["mount_points"])),
         services=dict(stored["services"]),
         is_loaded=bool(stored["is_loaded"]),
+        ignores_caches=number < FORMAT or bool(stored.get("ignores_caches")),
         overwritten_ns=int(stored.get("overwritten_ns", 0)),
         last_overwrite=Overwrite(str(release), str(place), _records(overwritten)),
         uploads={key: list(map(str, ids)) for key, ids in stored.get("uploads", {}).items()},
@@ -187,6 +190,8 @@ class FolderVolume:
             with suppress(FileNotFoundError):
                 status, key = os.stat(name, dir_fd=parent, follow_symlinks=False), key_of(path)
                 if not (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)):
+                    continue
+                if key not in missing and sent.ignores_caches and any(map(is_cache, path.split("/"))):
                     continue
                 if key not in missing and (status.st_size or key not in sent.mount_points):
                     return True

@@ -121,9 +121,9 @@ class WrittenFolder:
         self._files.sync(paths)
 
     def _first_access(self, path: str, record: Record) -> Access:
-        """Return the owner of a new file: as it was sent for the volume's first release, and later its folder's."""
+        """Return the owner of a new file: its folder's, unless it has its own or is of the volume's first release."""
         entry = self._sent.entries[path]
-        if self._is_first_release:
+        if self._is_first_release or self._sent.has_own_owner(path):
             return Access(entry.uid, entry.gid, record.mode)
         return self._files.make_folder(posixpath.dirname(path))._replace(mode=record.mode)
 

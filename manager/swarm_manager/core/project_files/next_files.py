@@ -93,8 +93,9 @@ class _Successor:
             entries.pop(path, None)
         for path in filter(old.__contains__, held):
             self._take_old(path)
+        with_chosen_owners = self._with_chosen_owners()
         for path in sorted(entries):
-            self._settle(path)
+            self._settle(path, keeps_owner=path in with_chosen_owners)
         differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
         removed = self._files_among(path for path in differing if path not in entries)
         return NextFiles(
@@ -182,9 +183,19 @@ class _Successor:
 
     # Owners, modes and times
 
-    def _settle(self, path: str) -> None:
+    def _with_chosen_owners(self) -> set[str]:
+        """Return the new paths that the user has given another owner than their folder has.
+
+        An owner was not chosen if it is that of another user's clone: its files have other owners in the cluster.
+        """
+        sent, old = self._sent.entries, self._old
+        of_clone = {sent[path].uid for path in sent.keys() & old.keys() if sent[path].uid != old[path].uid}
+        with_own_owners = filter(self._sent.has_own_owner, sent.keys() - old.keys())
+        return {path for path in with_own_owners if sent[path].uid not in of_clone}
+
+    def _settle(self, path: str, *, keeps_owner: bool) -> None:
         entry, old = self._entries[path], self._old.get(path)
-        if not self._takes_sent_owners():
+        if not (keeps_owner or self._takes_sent_owners()):
             model = old or self._entries.get(posixpath.dirname(path), entry)
             entry.uid, entry.gid = model.uid, model.gid
         if old is None or old.is_folder != entry.is_folder:
