@@ -1622,6 +1622,7 @@ class UpdateStatus(_message.Message):
     AWAITS_IMAGES_OF_FIELD_NUMBER: _builtins.int
     RESUMES_WITH_IMAGE_OF_FIELD_NUMBER: _builtins.int
     STAYS_PAUSED_FIELD_NUMBER: _builtins.int
+    RETRIED_AFTER_FIELD_NUMBER: _builtins.int
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
@@ -1651,6 +1652,10 @@ class UpdateStatus(_message.Message):
     def awaits_images_of(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the ids of services of its deploy whose new images were nowhere"""
 
+    @_builtins.property
+    def retried_after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """digests of the commands after which it was resumed"""
+
     def __init__(
         self,
         *,
@@ -1663,13 +1668,14 @@ class UpdateStatus(_message.Message):
         awaits_images_of: _abc.Iterable[_builtins.str] | None = ...,
         resumes_with_image_of: _builtins.str | None = ...,
         stays_paused: _builtins.bool | None = ...,
+        retried_after: _abc.Iterable[_builtins.str] | None = ...,
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retried_after", b"retried_after", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__resumes_with_image_of: _TypeAlias = _typing.Literal["resumes_with_image_of"]  # noqa: Y015
     _WhichOneofArgType__resumes_with_image_of: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of"]  # noqa: Y015

@@ -70,6 +70,32 @@ def test_a_crashed_release_is_tried_again_after_its_migration(stack, end, servin
     assert stack.at_port(8080) == {serving}
 
 
+def tries_after(stack, *commands):
+    """Run each command to its end beside a release that keeps crashing, and say whether that was tried again."""
+    fail_deploy(stack)
+    tries = []
+    for command in commands:
+        before = stack.service("s_web").update_status.resumed_at.ToNanoseconds()
+        stack.worker.broken_images.clear()
+        spec = one_off_spec(stack.service("s_web").spec, RunStart(command=[command]))
+        stack.request(CreateServiceRequest(spec=spec))
+        stack.run(1)
+        task = stack.tasks_with("crashes:80")[0]
+        stack.worker.broken_images["crashes:80"] = TASK_STATE_FAILED
+        stack.end_task(task, TASK_STATE_COMPLETE)
+        stack.settle()
+        tries.append(stack.service("s_web").update_status.resumed_at.ToNanoseconds() != before)
+    return tries
+
+
+def test_a_command_from_cron_has_a_crashed_release_tried_only_once(stack):
+    assert tries_after(stack, "cleanup", "cleanup", "migrate", "cleanup") == [True, False, True, False]
+
+
+def test_commands_that_always_differ_do_not_have_it_tried_forever(stack):
+    assert tries_after(stack, "a", "b", "c", "d") == [True, True, True, False]
+
+
 def test_a_command_does_not_end_a_users_pause(stack):
     fail_deploy(stack)
     stack.request(UpdateServiceRequest(id="s_web", command=UpdateServiceRequest.COMMAND_PAUSE))

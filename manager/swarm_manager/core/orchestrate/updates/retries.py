@@ -4,6 +4,7 @@ A user's pause stands, and so does the failure action `pause`.
 """
 
 from collections.abc import Iterator
+from hashlib import sha256
 from itertools import filterfalse
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import PAUSED, ROLLING_BACK
 
 _AWAITS_IMAGE, _MAY_AWAIT_MIGRATION = "awaits an image", "may await a migration"
+_MAX_RETRIES_AFTER_COMMANDS = 3  # a command may have the time among its arguments
 _MAX_FAILED_PULLS = 4  # of a migration, whose node may be unable to pull what a manager finds
 
 
@@ -124,16 +126,26 @@ def retry_after_command(txn: PlanningTransaction, one_off: Service) -> None:
     """Resume the updates of a release that has crashed, if a user's command has just succeeded with that release.
 
     Example: `up -d && run web migrate`, where the new `web` and its `worker` exit until their database is migrated.
+    A try can cost uptime, so a command that comes again, as from cron, causes no second one.
     """
     if not any(task.status.state == TASK_STATE_COMPLETE for task in txn.tasks_of_service(one_off.id).values()):
         return
+    command = _command_digest(one_off)
     for service in _of_same_release(txn, one_off):
         status = service.update_status
+        if command in status.retried_after or len(status.retried_after) >= _MAX_RETRIES_AFTER_COMMANDS:
+            continue
         is_news = ns(one_off.meta.created_at) > max(ns(status.started_at), ns(status.resumed_at))
         if is_news and _may_resume_by_itself(service) and can_retry(txn, service) and _has_run_and_ended(txn, service):
             resumed = copy_of(service)
             resume(resumed.update_status, "update resumed, because a command has succeeded with its release", txn.now)
+            resumed.update_status.retried_after.append(command)
             txn.put(SERVICE.number, resumed)
+
+
+def _command_digest(one_off: Service) -> str:
+    container = one_off.spec.task.container
+    return sha256("\0".join([*container.command, *container.args]).encode()).hexdigest()[:16]
 
 
 def _of_same_release(view: View, one_off: Service) -> list[Service]:
