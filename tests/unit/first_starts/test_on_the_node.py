@@ -1,10 +1,10 @@
 """A node does not end a task with local data for a health check that it has never passed."""
 
 import pytest
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import ImagePort, Sockets, Task
 from swarm_api.types_pb2 import Mount
 from swarm_worker.core import events
-from swarm_worker.core.events import AnonymousVolume, Health
+from swarm_worker.core.events import AnonymousVolume, Health, Phase, Step
 
 from tests.unit.worker.story import Story, container, make_task
 
@@ -67,3 +67,33 @@ def test_a_daemon_that_starts_again_spares_one_that_recovers_in_the_folder_of_it
     story.assigned(saved)
     assert story.happens(events.EngineUp((container(health=Health.UNHEALTHY),))) == []
     assert story.last.unready
+
+
+def passed_early(task):
+    """Return the story of a task whose first early check has passed, and what the node then wants."""
+    story = Story()
+    story.assigned(task)
+    story.happens(events.NodesKnow(task.id))
+    story.done(Step.PREPARE, container(Phase.CREATED))
+    story.done(Step.START, container(health=Health.STARTING, usual_first_check_ms=15_000))
+    return story, story.happens(PASSES)
+
+
+@pytest.mark.parametrize(
+    "sign", [{"endpoint": {"ports": [{"target_port": 80}]}}, {"proof": {"before": {"ports": [80]}}}]
+)
+@pytest.mark.parametrize("listens", [True, False])
+def test_an_early_pass_of_a_server_counts_when_it_listens_or_at_the_usual_time(sign, listens):
+    task = make_task()
+    task.MergeFrom(Task(**sign))
+    story, (timer,) = passed_early(task)
+    story.happens(events.PortsFound("t1", ImagePort(), Sockets()))
+    assert (story.states[-1], timer.delay_s) == ("starting", 15)
+    opens = events.PortsFound("t1", ImagePort(), Sockets(ports=[80]))
+    story.happens(opens if listens else events.TimerFired("t1", timer.number))
+    assert story.states[-1] == "running"
+
+
+def test_an_early_pass_of_a_program_without_ports_counts_at_once():
+    story, _ = passed_early(make_task())
+    assert story.states[-1] == "running"

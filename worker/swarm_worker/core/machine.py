@@ -19,7 +19,7 @@ from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.one_writer import strays_in_the_way
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
-from swarm_worker.core.record import Addresses, Backoff, PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, Backoff, PortWait, PostStart, Stop, TaskRecord
 
 
 class Machine:
@@ -369,6 +369,8 @@ class Machine:
             return []
         if record.backoff is Backoff.WAITING:
             record.backoff = Backoff.OVER
+        elif record.stop is Stop.NOT_REQUESTED and record.port_wait is PortWait.WAITING:
+            record.port_wait = PortWait.OVER
         elif record.stop is Stop.NOT_REQUESTED:
             return []
         elif not self._context.engine_up:

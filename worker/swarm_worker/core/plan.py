@@ -43,6 +43,7 @@ from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import standalone
 from swarm_worker.core.disconnect import is_cut_off, record_disconnect
+from swarm_worker.core.early_checks import lacks_its_ports
 from swarm_worker.core.effects import (
     AwaitNodes,
     Inspect,
@@ -57,7 +58,7 @@ from swarm_worker.core.effects import (
 from swarm_worker.core.events import Container, Health, MachineShutsDown, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
-from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, PortWait, PostStart, Stop, TaskRecord
 from swarm_worker.core.telling_line import telling_line
 
 KILL_RETRY_S = 10.0
@@ -247,8 +248,22 @@ def _record_health(record: TaskRecord, container: Container) -> None:
         _record_unready(record, output)
     elif container.health is Health.NONE and is_readiness:
         _record_unready(record, "neither the service nor its image has a health check")
+    elif _has_passed_too_early(record, container):
+        _await_port(record, container)
     else:
         record.advance(TaskState.TASK_STATE_RUNNING, "running")
+
+
+def _has_passed_too_early(record: TaskRecord, container: Container) -> bool:
+    is_early = container.usual_first_check_ms > 0 and record.port_wait is not PortWait.OVER
+    return is_early and record.state < TaskState.TASK_STATE_RUNNING and lacks_its_ports(record.task, record.sockets)
+
+
+def _await_port(record: TaskRecord, container: Container) -> None:
+    record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
+    if record.port_wait is PortWait.NONE:
+        record.port_wait = PortWait.WAITING
+        record.start_timer(container.usual_first_check_ms / 1000)
 
 
 def _is_first_start_on_data(record: TaskRecord) -> bool:

@@ -42,6 +42,14 @@ class PostStart(Enum):
     ENDED = auto()
 
 
+class PortWait(Enum):
+    """How far the wait for a port has come, after a health check has passed before its usual time."""
+
+    NONE = auto()
+    WAITING = auto()
+    OVER = auto()
+
+
 class Backoff(Enum):
     """How far the delay got before a standalone container is restarted."""
 
@@ -93,6 +101,7 @@ class TaskRecord:
     open_roll_call_ns: int = 0  # the one for which the engine was asked last
     image_port: ImagePort = field(default_factory=ImagePort)
     sockets: Sockets | None = None  # None: they were not looked at yet
+    port_wait: PortWait = PortWait.NONE
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
     # Of a standalone container:

@@ -20,7 +20,7 @@ from swarm_api.objects_pb2 import ImagePort, Sockets
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
 from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
-from swarm_worker.core.events import Container, PortsFound
+from swarm_worker.core.events import Container, Health, PortsFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
 from swarm_worker.core.port_history import PLAIN_RUNTIMES, PortHistory, reports_sockets, sockets_decide
 from swarm_worker.core.record import TaskRecord
@@ -85,6 +85,7 @@ class _Watched:
     history: PortHistory = field(default_factory=PortHistory)
     activity: SocketActivity = field(default_factory=SocketActivity)
     state: int = 0
+    health: Health = Health.NONE
     changed_s: float = 0.0  # its state or its listeners
     news_s: float = 0.0  # its state or its report, which cannot change without limit
     due_s: float = 0.0
@@ -134,8 +135,9 @@ class ListenerWatch:
                 before[key] = _Watched(SocketReader(container.id, may_borrow=bool(borrowing_sysctls(record.task))))
             watched = self._watched[key] = before[key]
             now_s = time.monotonic()
-            if watched.state != record.state:
+            if (watched.state, watched.health) != (record.state, container.health):
                 watched.state = record.state
+                watched.health = container.health
                 watched.changed_s = watched.news_s = watched.due_s = now_s
                 watched.activity = SocketActivity()
             if watched.due_s > now_s:
