@@ -25,7 +25,7 @@ systemctl enable systemd-networkd systemd-resolved
 systemctl restart systemd-networkd systemd-resolved
 """
 
-# Ubuntu's Docker 29 chooses this store by itself, so daemon.json stays free for whoever installs the engine.
+# Ubuntu's Docker 29 chooses this store by itself, so daemon.json stays free for `cluster up` to write.
 _CONTAINERD_STORE = """
 echo 'DOCKER_OPTS="--feature containerd-snapshotter=true"' >/etc/default/docker
 """

@@ -21,7 +21,7 @@ class Step:
     name: str
     command: tuple[str | Path, ...]
     is_pytest: bool = False
-    shares_machine: bool = False  #: another step may run beside it
+    shares_machine: bool = False  #: another step may run alongside
 
 
 def environment() -> dict[str, str]:

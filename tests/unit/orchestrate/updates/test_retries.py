@@ -71,7 +71,7 @@ def test_a_crashed_release_is_tried_again_after_its_migration(stack, end, servin
 
 
 def tries_after(stack, *commands):
-    """Run each command to its end beside a release that keeps crashing, and say whether that was tried again."""
+    """Run each command to its end after a release that keeps crashing, and say whether that was tried again."""
     fail_deploy(stack)
     tries = []
     for command in commands:
