@@ -70,10 +70,13 @@ class Host:
         self._calls: list[effects.Effect] = []
         self._answers: list[events.Event] = []
         self.assign(saved, confirmed=False)
+        self._post(self._listing())
+        self.measure_silence(self.silence_s)
+
+    def _listing(self) -> events.EngineUp:
         own = tuple(p.container for p in self.processes.values() if p.task.node_id == self.node_id)
         strays = tuple(p.container for p in self.running() if p.task.node_id != self.node_id)
-        self._post(events.EngineUp(own, strays))
-        self.measure_silence(self.silence_s)
+        return events.EngineUp(own, strays)
 
     def measure_silence(self, silence_s: int) -> None:
         self.silence_s = silence_s
@@ -199,6 +202,8 @@ class Host:
                 if container_id not in self.processes:
                     return events.StepRefused(task_id, Step.INSPECT, "no such container")
                 return events.StepDone(task_id, Step.INSPECT, self.processes[container_id].container)
+            case effects.Resync():
+                return self._listing()
             case effects.PutFiles(task):
                 return events.FilesPut(task.id, ())
             case effects.Signal(task_id, container_id):

@@ -66,3 +66,8 @@ def test_the_rollback_of_a_later_change_does_not_fail_a_deploy(changes, verdict)
 def test_a_failure_names_a_changed_service_that_awaits_its_health_check(process):
     steps = parse("stack front,db started 1 order=stop-first good checked; deploy all=good 1=crashes")
     assert process.apply(check, (steps, 239)) == ""
+
+
+def test_a_task_may_crash_during_a_roll_call(process):
+    steps = parse("stack front,db optional 2 on_failure=rollback good checked; deploy all=good 3=crashes +10; crash 3")
+    assert process.apply(check, (steps, 15)) == ""
