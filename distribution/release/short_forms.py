@@ -41,7 +41,7 @@ SIDE_BY_SIDE = {
     "readme": "scripts/soak readme -k copied_clone",
     "oracle": "SOAK_SEED=0 SOAK_ROUNDS=6 scripts/soak oracle -k is_in_the_manual",
     "distance": "scripts/soak distance -k far_managers",
-    "firewalls": "scripts/soak firewalls -k 'n{}-on'",
+    "firewalls": "scripts/soak firewalls -k 'not off'",
     "backups": "scripts/soak backups -k 'worker-middle or damaged_pack'",
     "volumes": "scripts/soak volumes -k 'copying-source or stopping-leader'",
     "images": "scripts/soak images -k 'damaged_layer or (resumes and sender)'",
