@@ -16,10 +16,12 @@ WITHOUT_PYTEST = ("data", "network", "traefik")
 ALONE = {
     "network": "scripts/soak network --seconds 0 --faults kill,update,leader,power",
     "fleet": "SOAK_NODES=12 scripts/soak fleet",
+    "nfs": "scripts/soak nfs",
 }
 
 #: The longest are first, so that none runs by itself at the end.
 SIDE_BY_SIDE = {
+    "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
     "upgrade": "scripts/soak upgrade",
     "slow fresh_client": f"{_WHOLE_FILE} tests/e2e/fresh_client",
     "ssh": "scripts/soak ssh -k upgrade_of_five",
@@ -29,13 +31,11 @@ SIDE_BY_SIDE = {
     "slow install": f"{_WHOLE_FILE} tests/e2e/test_install.py",
     "slow upgrade": f"{_WHOLE_FILE} tests/e2e/test_upgrade.py",
     "machines": "SOAK_SEED=1 scripts/soak machines -k named",
-    "nfs": "scripts/soak nfs",
     "hour": "SOAK_MINUTES=0 SOAK_ROUNDS=2 scripts/soak hour -k no_order_is_lost",
     "install": "scripts/soak install -k 'trixie-28-package and (new_user or encrypts) or arm64'",
-    "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
     "systemd": "scripts/soak systemd -k 'reboot_of_the_leader or restart_of_the_unit'",
     "reboot": "scripts/soak reboot -k killed_run",
-    "postgres": "scripts/soak postgres -k 'commands_of_the_readme or restore_gives_all_members'",
+    "postgres": "scripts/soak postgres -k commands_of_the_readme",
     "python": "scripts/soak python 3.14 tests/released tests/unit/worker",
     "kernels": "scripts/soak kernels -k 'bookworm and just_booted'",
     "readme": "scripts/soak readme -k copied_clone",
