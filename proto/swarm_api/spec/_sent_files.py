@@ -168,9 +168,9 @@ class SentFiles:
         return IGNORED if is_of_git(path) or ignores(in_repository) else UNTRACKED
 
     def has_own_owner(self, path: str) -> bool:
-        """Say whether an entry belongs to another user than its folder."""
-        folder = self.entries.get(posixpath.dirname(path))
-        return folder is not None and folder.uid != self.entries[path].uid
+        """Say whether an entry belongs to another user or group than its folder."""
+        entry, folder = self.entries[path], self.entries.get(posixpath.dirname(path))
+        return folder is not None and (folder.uid, folder.gid) != (entry.uid, entry.gid)
 
     def says_nothing_of(self, path: str, state: int) -> bool:
         """Say whether a missing path in this state may be missing for another reason than that the user deleted it."""

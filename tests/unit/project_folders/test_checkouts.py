@@ -160,6 +160,30 @@ def test_a_new_file_keeps_the_owner_that_it_was_given(world, written, name):
 
 
 @needs_root
+@written_or_not
+@pytest.mark.parametrize(
+    ("name", "paths", "owner"),
+    [
+        ("laptop", ["key"], (0, 1001)),
+        ("clone", ["key"], (0, 1001)),
+        ("laptop", ["key", "old"], (1001, 1001)),
+        ("laptop", ["key", "old", ""], (1001, 1001)),
+    ],
+)
+def test_a_new_key_keeps_its_group_and_an_owner_that_old_files_got_too(world, written, name, paths, owner):
+    laptop = world.checkout("laptop", {"work/old": "a"}, [], "./work:/app")
+    world.up(laptop)
+    world.write(written)
+    checkout = laptop if name == "laptop" else world.checkout(name, {"work/old": "a"}, [], "./work:/app")
+    (checkout.folder / "work/key").write_text("b")
+    for path in paths:
+        os.chown(checkout.folder / "work" / path, *owner)
+    world.up(checkout)
+    key = (world.folder() / "key").stat()
+    assert (key.st_uid, key.st_gid) == owner
+
+
+@needs_root
 def test_read_only_files_keep_their_owner_in_another_users_clone(world):
     for name, uid in (("laptop", 1000), ("clone", 1001)):
         checkout = world.checkout(name, {"conf/old": "a", f"conf/{name}": "b"}, [], "./conf:/c:ro")

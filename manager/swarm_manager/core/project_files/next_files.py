@@ -76,6 +76,10 @@ def _content(entry: Entry | None) -> tuple[bool, bytes, bytes] | None:
     return entry.is_folder, entry.link_target, b"" if entry.link_target else entry.data
 
 
+def _owner(entry: Entry) -> tuple[int, int]:
+    return entry.uid, entry.gid
+
+
 class _Successor:
     def __init__(self, deployed: SentFiles, sent: SentFiles, terms: Terms) -> None:
         self._deployed, self._sent, self._terms = deployed, sent, terms
@@ -184,14 +188,16 @@ class _Successor:
     # Owners, modes and times
 
     def _with_chosen_owners(self) -> set[str]:
-        """Return the new paths that the user has given another owner than their folder has.
+        """Return the new paths that keep the user and group with which they were sent.
 
-        An owner was not chosen if it is that of another user's clone: its files have other owners in the cluster.
+        All do, except those that belong to the user of another clone: its files have other owners in the cluster.
         """
         sent, old = self._sent.entries, self._old
-        of_clone = {sent[path].uid for path in sent.keys() & old.keys() if sent[path].uid != old[path].uid}
-        with_own_owners = filter(self._sent.has_own_owner, sent.keys() - old.keys())
-        return {path for path in with_own_owners if sent[path].uid not in of_clone}
+        new_paths = sent.keys() - old.keys()
+        if self._sent.facts.is_sole:
+            return new_paths
+        of_clone = {_owner(sent[path]) for path in sent.keys() & old.keys() if _owner(sent[path]) != _owner(old[path])}
+        return {path for path in new_paths if _owner(sent[path]) not in of_clone}
 
     def _settle(self, path: str, *, keeps_owner: bool) -> None:
         entry, old = self._entries[path], self._old.get(path)
