@@ -3,6 +3,7 @@
 import pytest
 from swarm_api.objects_pb2 import ImagePort, Sockets, Task
 from swarm_api.types_pb2 import Mount
+from swarm_manager.core.dispatch.task_part import as_sent
 from swarm_worker.core import events
 from swarm_worker.core.events import AnonymousVolume, Health, Phase, Step
 
@@ -72,7 +73,7 @@ def test_a_daemon_that_starts_again_spares_one_that_recovers_in_the_folder_of_it
 def passed_early(task):
     """Return the story of a task whose first early check has passed, and what the node then wants."""
     story = Story()
-    story.assigned(task)
+    story.assigned(as_sent(task))
     story.happens(events.NodesKnow(task.id))
     story.done(Step.PREPARE, container(Phase.CREATED))
     story.done(Step.START, container(health=Health.STARTING, usual_first_check_ms=15_000))
@@ -92,6 +93,47 @@ def test_an_early_pass_of_a_server_counts_when_it_listens_or_at_the_usual_time(s
     opens = events.PortsFound("t1", ImagePort(), Sockets(ports=[80]))
     story.happens(opens if listens else events.TimerFired("t1", timer.number))
     assert story.states[-1] == "running"
+
+
+def states_as_ports_open(sign, *ports):
+    """Return the state of a task that has passed early, after each of the ports has opened."""
+    task = make_task()
+    task.MergeFrom(Task(**sign))
+    story, _ = passed_early(task)
+    states = []
+    for count in range(1, len(ports) + 1):
+        story.happens(events.PortsFound("t1", ImagePort(), Sockets(ports=sorted(ports[:count]))))
+        states.append(story.states[-1])
+    return states
+
+
+@pytest.mark.parametrize(
+    "sign",
+    [
+        {"endpoint": {"ports": [{"target_port": 80}]}},
+        {"proof": {"before": {"ports": [80, 9100]}, "named_before": [80]}},
+        {"proof": {"before": {"ports": [80, 9100], "reached_ports": [80]}}},
+    ],
+    ids=["published", "routed", "reached by its name"],
+)
+def test_an_early_pass_waits_for_the_port_of_the_clients_if_another_opens_first(sign):
+    assert states_as_ports_open(sign, 9100, 80) == ["starting", "running"]
+
+
+@pytest.mark.parametrize(
+    "sign",
+    [
+        {
+            "endpoint": {"ports": [{"target_port": 80}, {"target_port": 443}]},
+            "proof": {"before": {"ports": [80]}, "named_before": [80, 443]},
+        },
+        {"proof": {"before": {"ports": [80, 40000], "reached_ports": [80, 40000]}}},
+        {"endpoint": {"ports": [{"target_port": 80}, {"target_port": 443}]}, "ends_outage": True},
+    ],
+    ids=["never listened on", "random", "no other task serves"],
+)
+def test_an_early_pass_does_not_wait_for_a_further_port_in_vain(sign):
+    assert states_as_ports_open(sign, 80) == ["running"]
 
 
 def test_an_early_pass_of_a_program_without_ports_counts_at_once():

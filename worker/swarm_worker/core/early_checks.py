@@ -6,6 +6,7 @@ for the real one. The leader says which data are not new, and only the node know
 
 from collections.abc import Iterable
 
+from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.objects_pb2 import Sockets, Task
 from swarm_api.spec._first_start import may_get_data, proven_mounts
 from swarm_api.spec.anonymous_volumes import is_disposable
@@ -27,13 +28,27 @@ def early_pause_s(task: Task, image_volumes: Iterable[str]) -> float | None:
 
 
 def lacks_its_ports(task: Task, sockets: Sockets | None) -> bool:
-    """Say whether a task listens nowhere yet, although it publishes a port or the tasks before it listened.
+    """Say whether a server has yet to open the ports at which its clients expect it.
 
     A check that only looks for the process passes at once. Its user relies on the interval before the first check.
     """
-    is_published = any(port.protocol == PortConfig.PROTOCOL_TCP for port in task.endpoint.ports)
-    is_server = is_published or bool(task.proof.before.ports)
-    return is_server and (sockets is None or set(sockets.ports) <= set(sockets.closed_ports))
+    listening = set() if sockets is None else set(sockets.ports).difference(sockets.closed_ports)
+    if not listening:
+        return bool(_published_ports(task) or task.proof.before.ports)
+    # In an outage no other task would serve meanwhile, so clients gain nothing from a longer wait.
+    return not task.ends_outage and not _ports_of_clients(task) <= listening
+
+
+def _published_ports(task: Task) -> set[int]:
+    return {port.target_port for port in task.endpoint.ports if port.protocol == PortConfig.PROTOCOL_TCP}
+
+
+def _ports_of_clients(task: Task) -> set[int]:
+    """Return the ports on which the earlier tasks had clients or could expect some, and the newly published ones."""
+    before, named_before = task.proof.before, set(task.proof.named_before)
+    reached = {port for port in before.reached_ports if port < FIRST_RANDOM_PORT}
+    newly_published = _published_ports(task) - named_before
+    return named_before.intersection(before.ports) | reached | newly_published
 
 
 def _data_paths(task: Task, image_volumes: Iterable[str]) -> set[str]:

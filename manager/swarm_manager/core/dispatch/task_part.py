@@ -21,7 +21,7 @@ from swarm_api.naming import (
     TASK_KEY,
 )
 from swarm_api.node_claims import machine_hostname
-from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.objects_pb2 import Proof, Task, TaskStatus
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
@@ -69,13 +69,14 @@ def task_part(view: View, node_id: str, before: TaskPart, data_version: object) 
 
 
 def as_sent(task: Task, hostname: str = "") -> Task:
-    """The task as its node is sent it, without `status`, `meta` and `proof`; of one that has ended, only that."""
+    """The task as its node is sent it, without what was observed of it; of one that has ended, only that."""
     if not is_live(task):
         return Task(id=task.id, desired_state=TASK_STATE_SHUTDOWN, status=TaskStatus(state=task.status.state))
     sent = copy_of(task)
     sent.ClearField("status")
     sent.ClearField("meta")
-    sent.ClearField("proof")
+    if task.HasField("proof"):  # early health checks wait for the earlier tasks' ports, which never change
+        sent.proof.CopyFrom(Proof(before=task.proof.before, named_before=task.proof.named_before))
     sent.node_hostname = hostname
     if task.hostname:  # where nodes of every release look for it
         sent.spec.container.hostname = task.hostname
