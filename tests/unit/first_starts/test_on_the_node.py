@@ -132,7 +132,7 @@ def test_an_early_pass_waits_for_the_port_of_the_clients_if_another_opens_first(
     ],
     ids=["never listened on", "random", "no other task serves"],
 )
-def test_an_early_pass_does_not_wait_for_a_further_port_in_vain(sign):
+def test_an_early_pass_does_not_wait_for_a_port_that_no_client_needs(sign):
     assert states_as_ports_open(sign, 80) == ["running"]
 
 
