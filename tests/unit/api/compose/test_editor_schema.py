@@ -191,6 +191,8 @@ def test_the_schema_refuses_nothing_that_the_reader_takes(place: str) -> None:
         ("services.*.deploy.x-schedule", "0 3 * * *", "0 3 *"),
         ("services.*.deploy.update_config.x-canary", "99%", "100%"),
         ("services.*.deploy.update_config.x-listen-timeout", "10 min", "10 moons"),
+        ("services.*.deploy.rollback_config", {"x-allow-overlap": False}, {"x-canary": 1}),
+        ("services.*.deploy.rollback_config", {"x-allow-overlap": False}, {"x-listen-timeout": "1m"}),
         ("services.*.x-routes", [{"hosts": "a.test", "basic_auth.secret": "word"}], [{"port": 80}]),
         ("services.*.x-routes.host", "*.a.test, b.test", "https://a.test"),
         ("services.*.x-routes.redirect", "https://b.test", "b.test"),
