@@ -1,4 +1,4 @@
-"""The packages that this client builds of itself. They are kept until another installation builds its own."""
+"""The packages that this client builds of itself. One build of each version is kept, to go back to."""
 
 import os
 import shutil
@@ -55,7 +55,8 @@ def _build(installation: Installation, architecture: str, cli: click.Command, fi
         file.parent.mkdir(parents=True, exist_ok=True)
         built.replace(file)
     for folder in file.parents[1].iterdir():
-        if folder != file.parent:
+        has_this_version = any(folder.glob(deb.file_name(installation.version, "*")))
+        if has_this_version and folder != file.parent:
             shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -102,6 +102,20 @@ def test_a_build_shows_how_far_it_has_come(installation: Installation, capsys: p
     assert "build the package: getting the dependencies for Python 3.11 (1 of 4)" in capsys.readouterr().err
 
 
+def test_a_build_replaces_its_own_version_and_keeps_the_way_back(installation, monkeypatch):
+    def build(_installation, _architecture, work, *_, **__):
+        write(work / "built.deb", "new")
+        return work / "built.deb"
+
+    monkeypatch.setattr(deb, "build", build)
+    file = cache.file_of(installation, "amd64")
+    earlier = file.parents[1] / "earlier/raftswarm_1.0.0_amd64.deb"
+    write(earlier, "of the release before")
+    write(file.parents[1] / "other/raftswarm_2.0.0_amd64.deb", "of another clone")
+    cache.provide(installation, "amd64", cli)
+    assert set(file.parents[1].glob("*/*")) == {earlier, file}
+
+
 def test_a_cache_that_cannot_be_written_is_named(installation: Installation, tmp_path: Path) -> None:
     (tmp_path / "cache").touch()
     with pytest.raises(CliError, match="set XDG_CACHE_HOME"):
