@@ -4,7 +4,7 @@ Theory of operation
     Such a task is a job of its own, a service with one task, so it is placed, gets its networks and secrets, and is
     subject to permissions and policies like any other.  Its container starts when its user is connected, so that no
     output is lost.  Three parties remove the job, because each of them may die: the manager that serves the user
-    does so when the stream ends; the node stops the container when its tunnel ends; and the leader removes a
+    does so when the user leaves; the node stops the container when its tunnel ends; and the leader removes a
     one-off job whose task has ended, or has not started for an hour (core/orchestrate/workloads/jobs.py).
 """
 

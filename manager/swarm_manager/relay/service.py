@@ -145,7 +145,7 @@ class ContainerRpcs:
         spec = one_off_spec(admitted, start)
         create = CreateServiceRequest(spec=spec, request_id=new_id())
         job = CreateServiceResponse.FromString(await self._ask(CREATE_SERVICE, create)).service
-        goes_on = False
+        is_left_to_leader = False
         try:
             if admitted != service.spec:
                 note = "the new release waits for its dependencies, so this command runs with the old one"
@@ -159,10 +159,11 @@ class ContainerRpcs:
                     attach.terminal.CopyFrom(start.terminal)
                 inputs = (AttachRequest(input=request.input) async for request in requests)
                 async for output in self._relay(found.id, AttachRequest(start=attach), inputs, rpc="Attach"):
-                    goes_on = len(output) < _LONGEST_END and ProcessOutput.FromString(output).end.detached
+                    is_left_to_leader = _has_exited_or_detached(output)
                     yield output
         finally:
-            if not goes_on:
+            # A removal could reach the node before it sees the exit, and a success would count as a stop.
+            if not is_left_to_leader:
                 self._background.start(self._remove(job))
 
     async def StatPath(self, request: StatPathRequest) -> bytes:
@@ -383,3 +384,10 @@ class ContainerRpcs:
             return  # the leader was faster
         with contextlib.suppress(StatusError):
             await self._ask(REMOVE_SERVICE, RemoveRequest(id=job.id, request_id=new_id()))
+
+
+def _has_exited_or_detached(output: bytes) -> bool:
+    if len(output) >= _LONGEST_END:
+        return False
+    message = ProcessOutput.FromString(output)
+    return message.HasField("end") and not message.end.error

@@ -97,7 +97,8 @@ class Entrance:
         try:
             async for request in requests:
                 typed = b"" if rpc == "PauseTask" else ExecRequest.FromString(request).input.stdin
-                yield ProcessOutput(stdout=typed).SerializeToString()
+                output = ProcessOutput(end={"exit_code": 0}) if typed == b"exit" else ProcessOutput(stdout=typed)
+                yield output.SerializeToString()
         finally:
             self.running -= 1
 
@@ -250,6 +251,24 @@ async def test_a_one_off_task_is_removed_when_its_user_leaves() -> None:
         assert await run.read() == b"yes"
         await run.leave()
         await until(lambda: link.store.snapshot.services["job"].pending_delete and not entrance.running)
+
+
+async def test_a_one_off_task_that_has_exited_stays_until_its_node_has_said_how():
+    async with linked() as link:
+        entrance = Entrance(link)
+        link.store.put(_service("shop_web"))
+        run = Shell(entrance.door, "bob", RunRequest(start=RunStart(services=["shop_web"], command=["migrate"])))
+        first = asyncio.ensure_future(run.read())
+        await until(lambda: entrance.job.id)
+        ready = task("shop_web_run", state=TaskState.TASK_STATE_READY)
+        ready.service_id = "job"
+        link.store.put(ready)
+        await first
+        run.type(b"exit")
+        await run.read()
+        await run.leave()
+        await until(lambda: not entrance.running)
+        assert not link.store.snapshot.services["job"].pending_delete
 
 
 # Which task

@@ -117,7 +117,7 @@ def _completions_wanted(view: View, service: Service, slots: Iterable[Slot]) -> 
 
 
 def is_abandoned_or_over(txn: PlanningTransaction, job: Service) -> bool:
-    """Whether to remove a one-off job: its client and its manager, which would do so, may have died."""
+    """Whether to remove a one-off job: it has ended, or its client and its manager died before it started."""
     if not job.spec.task.one_off:
         return False
     if job_progress(txn, job).is_over:
