@@ -34,12 +34,13 @@ def lacks_its_ports(task: Task, sockets: Sockets | None) -> bool:
     """
     listening = set() if sockets is None else set(sockets.ports).difference(sockets.closed_ports)
     if not listening:
-        return bool(_published_ports(task) or task.proof.before.ports)
+        return bool(published_ports(task) or task.proof.before.ports)
     # In an outage no other task would serve meanwhile, so clients gain nothing from a longer wait.
     return not task.ends_outage and not _ports_of_clients(task) <= listening
 
 
-def _published_ports(task: Task) -> set[int]:
+def published_ports(task: Task) -> set[int]:
+    """Return the task's own TCP ports to which published ports lead."""
     return {port.target_port for port in task.endpoint.ports if port.protocol == PortConfig.PROTOCOL_TCP}
 
 
@@ -47,7 +48,7 @@ def _ports_of_clients(task: Task) -> set[int]:
     """Return the ports on which the earlier tasks had clients or could expect some, and the newly published ones."""
     before, named_before = task.proof.before, set(task.proof.named_before)
     reached = {port for port in before.reached_ports if port < FIRST_RANDOM_PORT}
-    newly_published = _published_ports(task) - named_before
+    newly_published = published_ports(task) - named_before
     return named_before.intersection(before.ports) | reached | newly_published
 
 

@@ -17,9 +17,10 @@ import structlog
 from swarm_api.defaults import LISTEN_TIMEOUT_S
 from swarm_api.dispatcher_pb2 import NetworkAssignment
 from swarm_api.objects_pb2 import ImagePort, Sockets
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
+from swarm_worker.core.early_checks import published_ports
 from swarm_worker.core.events import Container, Health, PortsFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
 from swarm_worker.core.port_history import PLAIN_RUNTIMES, PortHistory, reports_sockets, sockets_decide
@@ -254,5 +255,4 @@ def pause_s(sockets: Sockets | None, steady_s: float) -> float:
 
 
 def _publishes_one_port(record: TaskRecord) -> bool:
-    ports = record.task.endpoint.ports
-    return len({port.target_port for port in ports if port.protocol == PortConfig.PROTOCOL_TCP}) == 1
+    return len(published_ports(record.task)) == 1
