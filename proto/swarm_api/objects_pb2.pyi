@@ -1623,6 +1623,7 @@ class UpdateStatus(_message.Message):
     RESUMES_WITH_IMAGE_OF_FIELD_NUMBER: _builtins.int
     STAYS_PAUSED_FIELD_NUMBER: _builtins.int
     RETRIED_AFTER_FIELD_NUMBER: _builtins.int
+    RETRY_EARNED_BY_FIELD_NUMBER: _builtins.int
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
@@ -1634,6 +1635,8 @@ class UpdateStatus(_message.Message):
     """the id of the service for lack of whose image it has failed"""
     stays_paused: _builtins.bool
     """a user has paused it after it had failed"""
+    retry_earned_by: _builtins.str
+    """the digest of a command that has succeeded since it last went on"""
     accepted: _builtins.bool
     """of an automatic rollback: a user has since asked for the spec that it restored"""
     ignores_budget: _builtins.bool
@@ -1669,20 +1672,25 @@ class UpdateStatus(_message.Message):
         resumes_with_image_of: _builtins.str | None = ...,
         stays_paused: _builtins.bool | None = ...,
         retried_after: _abc.Iterable[_builtins.str] | None = ...,
+        retry_earned_by: _builtins.str | None = ...,
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retried_after", b"retried_after", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retried_after", b"retried_after", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__resumes_with_image_of: _TypeAlias = _typing.Literal["resumes_with_image_of"]  # noqa: Y015
     _WhichOneofArgType__resumes_with_image_of: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of"]  # noqa: Y015
+    _WhichOneofReturnType__retry_earned_by: _TypeAlias = _typing.Literal["retry_earned_by"]  # noqa: Y015
+    _WhichOneofArgType__retry_earned_by: _TypeAlias = _typing.Literal["_retry_earned_by", b"_retry_earned_by"]  # noqa: Y015
     _WhichOneofReturnType__stays_paused: _TypeAlias = _typing.Literal["stays_paused"]  # noqa: Y015
     _WhichOneofArgType__stays_paused: _TypeAlias = _typing.Literal["_stays_paused", b"_stays_paused"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__resumes_with_image_of) -> _WhichOneofReturnType__resumes_with_image_of | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__retry_earned_by) -> _WhichOneofReturnType__retry_earned_by | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stays_paused) -> _WhichOneofReturnType__stays_paused | None: ...
 

@@ -40,7 +40,9 @@ FAULTS = {
     ),
     "old-data": Fault(f"{_DB} checked; crash 1", "early traffic", "slots.early_checks.mounts_proven_by", lambda *_: []),
     "new-data": Fault(f"{_DB} checked", "no early check on new data", f"{_EARLY}._data_paths", lambda *_: set()),
-    "migration": Fault(f"{_API}; migrate-late 0", "goes on", "updates.retries.retry_after_command", lambda *_: None),
+    "migration": Fault(
+        f"{_API}; migrate-late 0", "goes on", "updates.retries.record_successful_command", lambda *_: None
+    ),
     "pause": Fault(
         f"{_API}; migrate-late 0 pause", "a user's word stands", "updates.retries._may_resume_by_itself", lambda _: True
     ),

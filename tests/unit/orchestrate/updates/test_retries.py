@@ -70,6 +70,67 @@ def test_a_crashed_release_is_tried_again_after_its_migration(stack, end, servin
     assert stack.at_port(8080) == {serving}
 
 
+def migrate_while_starting(stack, end=TASK_STATE_COMPLETE):
+    """Run a command to its end while the first tasks of `app:2` still run, and return those."""
+    stack.run(2)
+    starting = stack.tasks_with("app:2")
+    stack.request(CreateServiceRequest(spec=one_off_spec(stack.service("s_web").spec, RunStart(command=["migrate"]))))
+    stack.run(1)
+    (command,) = (task for task in stack.tasks_with("app:2") if task.spec.one_off)
+    stack.end_task(command, end)
+    stack.request(RemoveRequest(id=command.service_id), "RemoveService")
+    stack.plan_until_done()
+    return starting
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize(("end", "serving"), [(TASK_STATE_COMPLETE, "app:2"), (TASK_STATE_FAILED, "old:1")])
+def test_so_is_one_that_crashes_only_after_its_migration_has_ended(stack, order, end, serving):
+    web = {"deploy": {"update_config": {"order": order, "monitor": "30s"}}}
+    stack.up({"web": {**web, "image": "old:1"}})
+    stack.deploy({"web": {**web, "image": "app:2"}})
+    stack.end_task(*migrate_while_starting(stack, end))
+    stack.settle()
+    assert len(stack.tasks_with(serving)) == 1
+    assert stack.service("s_web").update_status.failed == (serving == "old:1")
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+def test_tasks_that_began_together_may_crash_one_after_the_other(stack, order):
+    web = {"deploy": {"replicas": 2, "update_config": {"order": order, "parallelism": 2, "monitor": "20s"}}}
+    stack.up({"web": {**web, "image": "old:1"}, "jobs": {"image": "old:81", "depends_on": ["web"]}})
+    stack.deploy({"web": {**web, "image": "app:2"}, "jobs": {"image": "new:81", "depends_on": ["web"]}})
+    for task in migrate_while_starting(stack):
+        if task.id in {running.id for running in stack.tasks_with("app:2")}:
+            stack.end_task(task)
+        stack.run(3)
+    stack.settle()
+    assert len(stack.tasks_with("app:2")) == 2
+    assert stack.tasks_with("new:81")
+
+
+def test_an_early_command_earns_one_try(stack):
+    stack.up({"web": {"image": "old:1"}})
+    stack.deploy({"web": {"image": "app:2"}})
+    starting = migrate_while_starting(stack)
+    stack.worker.broken_images["app:2"] = TASK_STATE_FAILED
+    stack.end_task(*starting)
+    stack.settle()
+    status = stack.service("s_web").update_status
+    assert (status.state, len(status.retried_after)) == (status.STATE_PAUSED, 1)
+    assert stack.tasks_with("old:1")
+
+
+def test_an_early_command_counts_for_the_rest_of_its_deploy(stack):
+    stack.up({"web": {"image": "old:1"}, "jobs": {"image": "old:81", "depends_on": ["web"]}})
+    stack.deploy({"web": {"image": "app:2"}, "jobs": {"image": "new:81", "depends_on": ["web"]}})
+    stack.end_task(*migrate_while_starting(stack))
+    stack.settle()
+    assert stack.tasks_with("new:81")
+    assert stack.has_converged("s_web")
+    assert stack.has_converged("s_jobs")
+
+
 def tries_after(stack, *commands):
     """Run each command to its end after a release that keeps crashing, and say whether that was tried again."""
     fail_deploy(stack)

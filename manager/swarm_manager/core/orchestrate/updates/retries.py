@@ -12,8 +12,17 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_SHUTDOWN
+from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+)
 
+from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
+from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
+from swarm_manager.core.orchestrate.specs.spec_changes import monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.members import members_of
@@ -46,6 +55,7 @@ def resume(status: UpdateStatus, message: str, at: Timestamp) -> None:
     status.message = message
     status.ClearField("resumes_with_image_of")
     status.ClearField("stays_paused")
+    status.ClearField("retry_earned_by")
 
 
 def can_retry(view: View, service: Service) -> bool:
@@ -122,25 +132,82 @@ def _left_without_image(view: View, service: Service) -> list[Task]:
     return list(filter(is_wanted, tries)) if len(tries) < _MAX_FAILED_PULLS else []
 
 
-def retry_after_command(txn: PlanningTransaction, one_off: Service) -> None:
-    """Resume the updates of a release that has crashed, if a user's command has just succeeded with that release.
+def record_successful_command(txn: PlanningTransaction, one_off: Service) -> None:
+    """Let an unfinished release have one more try, if a user's command has just succeeded with that release.
 
     Example: `up -d && run web migrate`, where the new `web` and its `worker` exit until their database is migrated.
-    A try can cost uptime, so a command that comes again, as from cron, causes no second one.
+    A slow `web` may exit after the command's service is gone, so each update keeps the fact.
     """
     if not any(task.status.state == TASK_STATE_COMPLETE for task in txn.tasks_of_service(one_off.id).values()):
         return
-    command = _command_digest(one_off)
-    for service in _of_same_release(txn, one_off):
-        status = service.update_status
-        if command in status.retried_after or len(status.retried_after) >= _MAX_RETRIES_AFTER_COMMANDS:
-            continue
-        is_news = ns(one_off.meta.created_at) > max(ns(status.started_at), ns(status.resumed_at))
-        if is_news and _may_resume_by_itself(service) and can_retry(txn, service) and _has_run_and_ended(txn, service):
-            resumed = copy_of(service)
-            resume(resumed.update_status, "update resumed, because a command has succeeded with its release", txn.now)
-            resumed.update_status.retried_after.append(command)
-            txn.put(SERVICE.number, resumed)
+    release = _of_same_release(txn, one_off)
+    if not any(map(_is_unfinished, release)):
+        return
+    for service in release:
+        if _earns_retry(one_off, service.update_status):
+            changed = copy_of(service)
+            changed.update_status.retry_earned_by = _command_digest(one_off)
+            txn.put(SERVICE.number, changed)
+
+
+def retry_after_command(txn: PlanningTransaction, service_id: str) -> None:
+    """Resume the crashed updates for which a command has earned another try.
+
+    Those of a stack go on together: alone, a service would fall back again with a dependency that is still paused.
+    """
+    service = txn.services.get(service_id)
+    if service is None or not _is_owed_retry(txn, service):
+        return
+    members = members_of(txn, SERVICE, stack_of(service)) if stack_of(service) else [service]
+    owed = [member for member in members if _is_owed_retry(txn, member)]
+    if any(_may_still_fail(txn, member) for member in owed):
+        return
+    for resumed in map(copy_of, owed):
+        status = resumed.update_status
+        status.retried_after.append(status.retry_earned_by)
+        resume(status, "update resumed, because a command has succeeded with its release", txn.now)
+        txn.put(SERVICE.number, resumed)
+
+
+def _is_owed_retry(view: View, service: Service) -> bool:
+    if not service.update_status.retry_earned_by or not _may_resume_by_itself(service):
+        return False
+    return can_retry(view, service) and _has_run_and_ended(view, service)
+
+
+def _may_still_fail(txn: PlanningTransaction, service: Service) -> bool:
+    """Say whether a resume would come too early. It excuses only the failures before it.
+
+    A task that began before the migration can crash until it has shown that it works, and is past its monitoring.
+    """
+    tried = list(_tasks_of_release(txn, service))
+    if any(map(_is_starting, tried)):
+        return True
+    ended_ns = [ns(task.status.timestamp) for task in tried if not is_wanted(task)]
+    monitored_ns = [monitored_since_ns(task) + monitor_ns(service) for task in tried if is_wanted(task)]
+    last_ns = max(ended_ns + monitored_ns)
+    if last_ns < txn.now_ns:
+        return False
+    txn.wake(service.id, last_ns + 1)
+    return True
+
+
+def _is_starting(task: Task) -> bool:
+    has_begun = task.status.state in (TASK_STATE_STARTING, TASK_STATE_RUNNING)
+    return has_begun and is_wanted(task) and not was_proven(task) and not is_overdue(task)
+
+
+def _is_unfinished(service: Service) -> bool:
+    return service.update_status.state == UpdateStatus.STATE_UPDATING or _may_resume_by_itself(service)
+
+
+def _earns_retry(one_off: Service, status: UpdateStatus) -> bool:
+    """Say whether the command is news to the update. A try can cost uptime, so a repeat, as from cron, earns none."""
+    if status.state == status.STATE_NONE or status.retry_earned_by:
+        return False
+    if _command_digest(one_off) in status.retried_after or len(status.retried_after) >= _MAX_RETRIES_AFTER_COMMANDS:
+        return False
+    return ns(one_off.meta.created_at) > max(ns(status.started_at), ns(status.resumed_at))
 
 
 def _command_digest(one_off: Service) -> str:
@@ -163,5 +230,9 @@ def _of_same_release(view: View, one_off: Service) -> list[Service]:
 
 def _has_run_and_ended(view: View, service: Service) -> bool:
     """Say whether the new release has crashed, or has worked until it fell back with a dependency."""
-    tried = filterfalse(outdated_test(view, service), view.tasks_of_service(service.id).values())
+    tried = _tasks_of_release(view, service)
     return any(task.status.state == TASK_STATE_FAILED or (was_proven(task) and not is_wanted(task)) for task in tried)
+
+
+def _tasks_of_release(view: View, service: Service) -> Iterator[Task]:
+    return filterfalse(outdated_test(view, service), view.tasks_of_service(service.id).values())
