@@ -131,4 +131,5 @@ def test_a_newer_client_upgrades_the_machines(client: Client, machines: list[Mac
     upgraded = client.run("UV_OFFLINE=1 swarm-cli cluster upgrade")  # uv has kept the dependencies
     assert f"All machines run Raftswarm {newer}" in upgraded.stdout
     assert {machine.shell("swarm-cli --version").stdout for machine in machines} == {f"swarm-cli {newer}\n"}
-    assert len(list(client.home.glob(".cache/raftswarm/**/*.deb"))) == 1
+    kept = sorted(file.name for file in client.home.glob(".cache/raftswarm/**/*.deb"))
+    assert kept == [f"raftswarm_{version}_amd64.deb" for version in (VERSION, newer)]
