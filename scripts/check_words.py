@@ -1,11 +1,16 @@
 """Check that the project's files use the terms of docs/reference/glossary.md.
 
-Prints each word that its table "Words to avoid" lists, with its place and what to write instead.
+Prints each word that its table "Words to avoid" lists, with its place and what to write instead. Comments,
+docstrings and the names of tests are not checked.
 """
 
+import argparse
+import ast
+import io
 import re
 import subprocess
 import sys
+import tokenize
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -17,6 +22,11 @@ EXEMPT = (GLOSSARY, "*_pb2*", "*/compat.py")
 #: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
 NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""
 LINK_TARGET = re.compile(r"\]\([^)]*\)")
+TEST_NAME = re.compile(r"\b(?:test_|Test[A-Z])\w*")
+#: Strings are matched too, because a comment cannot begin within one.
+STRING = r"""(?P<string>(?s:\"\"\".*?\"\"\")|"(?:\\.|[^"\\\n])*"|'[^'\n]*')"""
+HASH_COMMENT = re.compile(rf"{STRING}|(?<!\S)#.*")
+SLASH_COMMENT = re.compile(rf"{STRING}|(?<!:)//.*|(?s:/\*.*?\*/)")
 
 
 def read_table(glossary: str) -> dict[str, str]:
@@ -35,8 +45,40 @@ def find(lines: str, table: Mapping[str, str]) -> Iterator[tuple[int, str]]:
             yield number, match.group(1).lower()
 
 
+def without_comments(name: str, source: str) -> str:
+    """Return a file's text without comments and docstrings. Each line keeps its number."""
+    first_line = source.partition("\n")[0]
+    if name.endswith(".md"):
+        return source
+    if name.endswith(".py") or (first_line.startswith("#!") and "python" in first_line):
+        return _python_without_comments(source)
+    comment = SLASH_COMMENT if name.endswith((".proto", ".ts", ".tsx")) else HASH_COMMENT
+    return comment.sub(lambda match: match["string"] or "\n" * match[0].count("\n"), source)
+
+
+def _python_without_comments(source: str) -> str:
+    lines = source.split("\n")
+    for token in tokenize.generate_tokens(io.StringIO(source).readline):
+        if token.type == tokenize.COMMENT:
+            number, column = token.start
+            lines[number - 1] = lines[number - 1][:column]
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant) and isinstance(node.value.value, str):
+            for index in range(node.lineno - 1, node.end_lineno or node.lineno):
+                lines[index] = ""
+    return "\n".join(lines)
+
+
+def check(name: str, source: str, table: Mapping[str, str]) -> list[tuple[int, str]]:
+    """Return what `find` finds in the checked parts of a file."""
+    if not any(find(source, table)):  # parsing is slow, and few files need it
+        return []
+    return list(find(TEST_NAME.sub("", without_comments(name, source)), table))
+
+
 def main() -> int:
     """Print what is found; 1 when there is something."""
+    argparse.ArgumentParser(description=__doc__).parse_args()
     table = read_table((ROOT / GLOSSARY).read_text())
     left_out = [f":!{path}" for path in EXEMPT]
     listed = subprocess.run(
@@ -44,7 +86,7 @@ def main() -> int:
     )
     found = 0
     for name in listed.stdout.splitlines():
-        for number, phrase in find((ROOT / name).read_text(errors="replace"), table):
+        for number, phrase in check(name, (ROOT / name).read_text(errors="replace"), table):
             print(f'{name}:{number}: "{phrase}": write "{table[phrase]}"')
             found += 1
     return 1 if found else 0
