@@ -15,6 +15,7 @@ REGRESSIONS = Path(__file__).with_name("regressions.txt")
 #: Where few histories show the violation, the search begins at one. After a change of the simulation it takes longer.
 FIRST_SEEDS = {
     "barrier": 21,
+    "join-point": 2,
     "living-link": 3,
     "read-round": 80,
     "self-count": 169,

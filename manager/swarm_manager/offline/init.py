@@ -33,7 +33,7 @@ from swarm_manager.core.port_ledger import FOR_WEB_PAGE, cluster_ports
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import StartError
-from swarm_manager.membership.members_file import save_members
+from swarm_manager.membership.members_file import InitialMembers, save_members
 from swarm_manager.raft.config import Member
 from swarm_manager.raft.errors import RaftError
 from swarm_manager.raft.storage.data_keys import KeyFile
@@ -113,7 +113,8 @@ def save_sole_manager(settings: Settings, node: NodeFile, credentials: NodeCrede
 
     Only `node.json` is missing: it makes the machine a node, so the caller writes it last.
     """
-    save_members(settings, [Member(node.node_id, raft_address(node.advertise_address))], joining=False)
+    alone = (Member(node.node_id, raft_address(node.advertise_address)),)
+    save_members(settings, InitialMembers(alone, joining=False))
     credentials.save(settings.node_dir)
 
 

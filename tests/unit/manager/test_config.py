@@ -12,7 +12,7 @@ from swarm_manager.config import (
     read_settings,
 )
 from swarm_manager.errors import StartError
-from swarm_manager.membership.members_file import delete_raft_data, load_members, save_members
+from swarm_manager.membership.members_file import InitialMembers, delete_raft_data, load_members, save_members
 from swarm_manager.raft.config import Member
 
 
@@ -52,8 +52,8 @@ def test_a_manager_that_lost_its_list_of_members_does_not_start_a_cluster_of_its
     settings = Settings(state_dir=tmp_path)
     assert load_members(settings) is None
     members = (Member("m1", "10.0.0.1:2378"), Member("m2", "10.0.0.2:2378", voter=False))
-    save_members(settings, members, joining=True)
-    assert load_members(settings) == (members, True)
+    save_members(settings, InitialMembers(members, joining=True))
+    assert load_members(settings) == InitialMembers(members, joining=True)
     settings.raft_dir.mkdir(parents=True)
     (settings.raft_dir / "journal").touch()
     settings.members_file.unlink()

@@ -154,8 +154,8 @@ def test_it_has_an_identity_of_the_old_ca(settings: Settings, wanted: RestoreReq
     assert (file.node_id, file.cluster_id, file.advertise_address) == (made.node_id, "c1", ADDRESS)
     me = NodeCredentials.load(settings.node_dir).identity()  # verified against the CA next to it
     assert (me.node_id, me.role, me.cluster_id) == (made.node_id, ROLE_MANAGER, "c1")
-    members, joining = load_members(settings) or ((), True)
-    assert ([m.node_id for m in members], joining) == ([made.node_id], False)
+    initial = load_members(settings)
+    assert ([m.node_id for m in initial.members], initial.joining) == ([made.node_id], False)
 
 
 def test_the_same_backup_restored_again_begins_a_later_or_the_same_epoch_never_an_earlier(
