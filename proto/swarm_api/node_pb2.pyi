@@ -366,6 +366,7 @@ class StatusResponse(_message.Message):
     LOCKED_FIELD_NUMBER: _builtins.int
     CERTIFICATE_ENDS_FIELD_NUMBER: _builtins.int
     IS_COPY_FIELD_NUMBER: _builtins.int
+    MANAGER_PROBLEM_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """empty: not part of a cluster"""
     cluster_id: _builtins.str
@@ -382,6 +383,8 @@ class StatusResponse(_message.Message):
     """the manager here waits for the unlock key"""
     is_copy: _builtins.bool
     """the node runs on another machine, so leaving costs the cluster nothing"""
+    manager_problem: _builtins.str
+    """as in NodeDescription"""
     @_builtins.property
     def managers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -402,14 +405,20 @@ class StatusResponse(_message.Message):
         locked: _builtins.bool = ...,
         certificate_ends: _timestamp_pb2.Timestamp | None = ...,
         is_copy: _builtins.bool | None = ...,
+        manager_problem: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "certificate_ends", b"certificate_ends", "is_copy", b"is_copy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "_manager_problem", b"_manager_problem", "certificate_ends", b"certificate_ends", "is_copy", b"is_copy", "manager_problem", b"manager_problem"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "certificate_ends", b"certificate_ends", "cluster_id", b"cluster_id", "connected", b"connected", "engine_error", b"engine_error", "is_copy", b"is_copy", "last_error", b"last_error", "leader_address", b"leader_address", "locked", b"locked", "manager_state", b"manager_state", "managers", b"managers", "node_id", b"node_id", "role", b"role", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy", "_manager_problem", b"_manager_problem", "certificate_ends", b"certificate_ends", "cluster_id", b"cluster_id", "connected", b"connected", "engine_error", b"engine_error", "is_copy", b"is_copy", "last_error", b"last_error", "leader_address", b"leader_address", "locked", b"locked", "manager_problem", b"manager_problem", "manager_state", b"manager_state", "managers", b"managers", "node_id", b"node_id", "role", b"role", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_copy: _TypeAlias = _typing.Literal["is_copy"]  # noqa: Y015
     _WhichOneofArgType__is_copy: _TypeAlias = _typing.Literal["_is_copy", b"_is_copy"]  # noqa: Y015
+    _WhichOneofReturnType__manager_problem: _TypeAlias = _typing.Literal["manager_problem"]  # noqa: Y015
+    _WhichOneofArgType__manager_problem: _TypeAlias = _typing.Literal["_manager_problem", b"_manager_problem"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_copy) -> _WhichOneofReturnType__is_copy | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__manager_problem) -> _WhichOneofReturnType__manager_problem | None: ...
 
 Global___StatusResponse: _TypeAlias = StatusResponse  # noqa: Y015
 

@@ -195,6 +195,7 @@ class NodeDescription(_message.Message):
     LEAVING_NETWORKS_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
     WEB_PROBLEM_FIELD_NUMBER: _builtins.int
+    MANAGER_PROBLEM_FIELD_NUMBER: _builtins.int
     PROXY_PROBLEM_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
@@ -220,6 +221,8 @@ class NodeDescription(_message.Message):
     """why it has none, and cannot take part in encrypted networks"""
     web_problem: _builtins.str
     """why the node's manager cannot open the web page's port; empty: it can"""
+    manager_problem: _builtins.str
+    """why the node's manager does not run, and the remedy; empty: it runs, or there is none. Since 0.7"""
     proxy_problem: _builtins.str
     """why the node's proxy does not serve its routes; empty: it does, or has none"""
     path_mtu: _builtins.int
@@ -298,6 +301,7 @@ class NodeDescription(_message.Message):
         leaving_networks: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
         web_problem: _builtins.str = ...,
+        manager_problem: _builtins.str = ...,
         proxy_problem: _builtins.str = ...,
         network_faults: Global___NetworkFaults | None = ...,
         path_mtu: _builtins.int = ...,
@@ -312,7 +316,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "stuck_tasks", b"stuck_tasks", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "stuck_tasks", b"stuck_tasks", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -103,7 +103,9 @@ def _own_facts(status: StatusResponse) -> list[tuple[str, str | Cell]]:
         ("Tasks", str(status.tasks)),
         ("Certificate", f"valid until {minute(status.certificate_ends)}"),
     ]
-    if status.manager_state:
+    if status.manager_problem:
+        facts.append(("Manager", Cell(f"does not run. {status.manager_problem}", "red")))
+    elif status.manager_state:
         facts.append(("Manager", status.manager_state))
     if status.engine_error:
         facts.append(("Engine", Cell(status.engine_error, "red")))

@@ -247,7 +247,7 @@ def _from_state(node: Node, known: list[Problem]) -> Iterator[Check]:
     """The warnings of `node ls`."""
     yield Check(subject=Check.SUBJECT_NODE, result=Check.RESULT_OK, finding="It answers, and reports no problem.")
     for problem in known:
-        if problem.node_id == node.id:
+        if problem.node_id == node.id and problem.kind != "manager_stopped":  # the node has just said that itself
             subject = Check.SUBJECT_CERTIFICATE if problem.kind == "certificate" else Check.SUBJECT_NODE
             result = Check.RESULT_FAILURE if problem.kind == "network" else Check.RESULT_WARNING
             yield Check(subject=subject, result=result, finding=problem.text)

@@ -22,6 +22,7 @@ Theory of operation
 import contextlib
 import time
 from collections.abc import Callable, Generator, Iterator
+from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 import grpc
@@ -263,6 +264,8 @@ class ManagerConnection:
             self.endpoints, self._link, budget_s, overtime_s, is_write=is_write, was_answered=self._was_answered
         )
         sending_s = sending_time_s(request.ByteSize())
+        if getattr(request, "stale", False) and self._preferred is None and self.endpoints[0].is_local:
+            self._preferred = 0  # without a quorum, only its own manager shows root the state
         while True:
             for index in self._order(attempts):
                 try:
@@ -311,7 +314,17 @@ class ManagerConnection:
 
     def current_channel(self) -> grpc.Channel:
         """The channel for a stream."""
-        return self.channel(self.current())
+        index, own = self.current(), self.endpoints[0]
+        if not (index and own.is_local):
+            return self.channel(index)
+        other = replace(self.endpoints[index], own_manager=own.address)  # it knows root only as this node
+        return cast("grpc.Channel", RootChannel(other, self.channel(index), self.channel(0)))
+
+    def lacks_own_manager(self) -> bool:
+        """Whether this is root on a manager's machine whose manager does not answer, who may then only read."""
+        first = self.endpoints[0]
+        own = first.address if first.is_local else first.own_manager
+        return bool(own) and probe(Endpoint(own), _PROBE_TIMEOUT_S).outcome is not ProbeOutcome.ANSWERS
 
     def failed(self, index: int) -> None:
         """Stop preferring this endpoint, and reconnect next time."""

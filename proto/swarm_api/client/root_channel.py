@@ -18,8 +18,10 @@ from swarm_api.client.probe import ProbeOutcome, probe
 
 OWN_MANAGER_IS_DOWN = (
     "This node's own manager does not answer, and the others take this request from people only: run it on another "
-    "manager, or with a context ('swarm-cli context')."
+    "manager, or with a context ('swarm-cli context'); 'swarm-cli doctor' checks this one."
 )
+#: Managers before 0.7 take it from people only, so the own manager gets it while it runs.
+_OWN_FIRST = "/swarm.v1.Overview/WatchOverview"
 _PROBE_TIMEOUT_S = 2.0
 
 
@@ -36,13 +38,15 @@ class RootChannel:
 
     def route(self, path: str) -> grpc.Channel:
         """The channel for a call of this RPC; NoManagerError when it needs the own manager, and that is down."""
-        if _admits_managers(path):
+        own = Endpoint(self._endpoint.own_manager)
+        prefers_own = path == _OWN_FIRST and _answers(own)
+        if _admits_managers(path) and not prefers_own:
             return self._named
         # A wrong address must fail as it always does: its user may mean another cluster than this node's.
         self._is_same_cluster = self._is_same_cluster or _answers(self._endpoint)
         if not self._is_same_cluster:
             return self._named
-        if not _answers(Endpoint(self._endpoint.own_manager)):
+        if not _answers(own):
             raise NoManagerError(OWN_MANAGER_IS_DOWN)
         return self._own
 

@@ -38,6 +38,21 @@ def test_the_certificate_alone_only_reads(root: Run, tmp_path: Path) -> None:
     assert "own manager does not answer" in root("service", "scale", "web=2").err
 
 
+@pytest.mark.parametrize("names_the_other", [True, False])
+def test_status_shows_the_cluster_without_the_own_manager(
+    root: Run, swarm: Run, tmp_path: Path, names_the_other: bool
+) -> None:
+    (tmp_path / "run/manager.sock").unlink()
+    done = (root if names_the_other else swarm)("status")
+    assert "web" in done.out
+    assert done.err == ""
+
+
+def test_a_stream_for_people_names_the_missing_manager(root: Run, swarm: Run, tmp_path: Path) -> None:
+    (tmp_path / "run/manager.sock").unlink()
+    assert "own manager does not answer" in swarm("doctor", "--node", "n1").err
+
+
 def test_naming_another_cluster_changes_nothing_in_this_one(root: Run, swarm: Run, tmp_path: Path) -> None:
     (tmp_path / "state/node/ca.crt").write_bytes(create_ca("other", utc_now()).certificate_pem)
     assert "No manager of this cluster" in root("network", "create", "lan").err

@@ -18,17 +18,19 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.checks import check_list, clock_ahead_s
 from swarm_api.doctor_pb2 import Check, ClusterFacts
 from swarm_api.files.machine_files import ROOT_VARIABLE
+from swarm_api.node_doctor_pb2 import Prober
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest
 from swarm_api.releases import RELEASE, VERSION
 from swarm_api.security.identity import ROLE_WORKER
+from swarm_api.trace_pb2 import Probe
 from swarm_worker.config import Config
 from swarm_worker.doctor import system
 from swarm_worker.doctor.catalogue import examine
 from swarm_worker.doctor.distance import about_distance
 from swarm_worker.doctor.engine import engine_findings
 from swarm_worker.doctor.findings import Machine, Port
-from swarm_worker.doctor.network import about_holder, ports
+from swarm_worker.doctor.network import about_holder, ports, reachable
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
 from swarm_worker.net.kernel import commands
@@ -312,3 +314,18 @@ def test_the_default_table_of_neighbours_is_too_small_for_500_nodes(nodes: int, 
 )
 def test_a_round_trip_near_the_bound_is_named(round_trip_s: float, is_manager: bool, warns: bool) -> None:
     assert bool(list(about_distance("10.0.0.1:2377", round_trip_s, is_manager=is_manager))) == warns
+
+
+@pytest.mark.parametrize(("problem", "expected"), [("The journal is damaged.", []), ("", ["Nothing listens"])])
+def test_no_firewall_is_blamed_for_a_manager_that_does_not_run(problem: str, expected: list[str]) -> None:
+    port = free_ports(2)[0]
+    machine = Machine(
+        Config(),
+        is_manager=True,
+        is_node=True,
+        manager_problem=problem,
+        advertise_address=f"127.0.0.1:{port}",
+        cluster=ClusterFacts(),
+        probers=[Prober(name="n1", connections={port: Probe.CONNECTION_REFUSED})],
+    )
+    assert [check.finding.partition(" on ")[0] for check in reachable(machine)] == expected

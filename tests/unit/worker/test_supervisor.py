@@ -19,9 +19,11 @@ STEADY = "echo serving; while :; do sleep 0.1; done"
 
 
 @contextlib.asynccontextmanager
-async def supervised(folder: Path, script: str = STEADY, *, leave: bool = False) -> AsyncIterator[Supervisor]:
+async def supervised(
+    folder: Path, script: str = STEADY, *, leave: bool = False, is_serving=lambda: False
+) -> AsyncIterator[Supervisor]:
     """A supervisor at work; unless it is to `leave` its manager, that ends too, also when the test fails."""
-    kept = Supervisor(["sh", "-c", script], folder / "log" / "manager.log", folder / "manager.pid")
+    kept = Supervisor(["sh", "-c", script], folder / "log" / "manager.log", folder / "manager.pid", is_serving)
     running = asyncio.create_task(kept.run())
     try:
         yield kept
@@ -60,6 +62,42 @@ async def test_one_that_cannot_start_tells_why(tmp_path: Path) -> None:
     async with supervised(tmp_path, "echo the disk is full >&2; exit 3") as kept:
         await until(lambda: kept.state.startswith("restarting"))
         assert kept.state == "restarting: exited with code 3; the disk is full"
+
+
+@pytest.mark.parametrize(
+    ("script", "problem"),
+    [
+        ("echo 'swarm-manager: the journal is damaged' >&2; exit 1", "The journal is damaged."),
+        ("echo Traceback; echo 'KeyError: 7'; exit 1", "KeyError: 7."),
+        (
+            r"""printf %s '{"event": "it failed", "exception": "Traceback\nLost: entry 9"}'; echo; exit 70""",
+            "It failed: Lost: entry 9.",
+        ),
+        ("echo serving; kill -9 $$", "It was killed by signal 9: 'dmesg' shows whether the machine ran out of memory."),
+    ],
+)
+async def test_the_cause_of_repeated_failures_is_its_problem(tmp_path: Path, script: str, problem: str) -> None:
+    async with supervised(tmp_path, script) as kept:
+        await until(lambda: bool(kept.problem))
+        assert kept.problem == problem
+
+
+async def test_a_single_failure_is_no_problem(tmp_path: Path) -> None:
+    async with supervised(tmp_path, f"mkdir {tmp_path}/once && exit 1; {STEADY}") as kept:
+        await until(lambda: kept.last_words() == "serving")
+        assert kept.problem == ""
+
+
+async def test_the_problem_stays_until_the_manager_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(supervisor, "SETTLE_S", 0.01)
+    script = f"test -e {tmp_path}/repaired || {{ echo damaged; exit 1; }}; {STEADY}"
+    async with supervised(tmp_path, script, is_serving=(tmp_path / "socket").exists) as kept:
+        await until(lambda: bool(kept.problem))
+        (tmp_path / "repaired").touch()
+        await until(lambda: kept.last_words() == "serving")
+        assert kept.problem == "Damaged."
+        (tmp_path / "socket").touch()
+        await until(lambda: not kept.problem)
 
 
 async def test_a_new_daemon_finds_the_manager_that_still_runs(tmp_path: Path) -> None:

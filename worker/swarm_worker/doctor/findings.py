@@ -32,6 +32,7 @@ class Machine:
     config: Config
     is_manager: bool
     is_node: bool = False
+    manager_problem: str = ""  # why its manager does not run
     advertise_address: str = ""
     listen_address: str = ""
     data_path_address: str = ""

@@ -154,7 +154,14 @@ def reachable(machine: Machine) -> Findings:
             else:
                 lost.setdefault(port, []).extend([] if has_arrived else [prober.name])
     for port, names in lost.items():
-        if names:
+        if not names or (port.protocol == "tcp" and machine.manager_problem):  # the check `managers` has the cause
+            continue
+        if _is_unused(machine, port):
+            yield failure(
+                f"Nothing listens on {port}: this node's manager is starting, or does not run.",
+                f"tail {machine.config.manager_log_file}",
+            )
+        else:
             where = machine.address if port.protocol == "tcp" else machine.overlay_address
             yield failure(
                 f"{port} on {where} is not reachable from {listed(names)}: open it in every firewall on the way, "
@@ -162,8 +169,15 @@ def reachable(machine: Machine) -> Findings:
                 _show_suspects() or f"tcpdump -ni any {port.protocol} port {port.number}",
             )
     yield from _translated(machine)
-    if lost:
-        yield ok(f"Probes of {listed(lost)} arrive from {listed(prober.name for prober in machine.probers)}.")
+    if arrived := [port for port, names in lost.items() if not names]:
+        yield ok(f"Probes of {listed(arrived)} arrive from {listed(prober.name for prober in machine.probers)}.")
+
+
+def _is_unused(machine: Machine, port: Port) -> bool:
+    """Return whether this is a port of the node's manager on which nothing listens."""
+    if not machine.is_node or port.protocol != "tcp":
+        return False
+    return any(number == port.number and not _is_taken(host, port) for host, number in machine.manager_listens_at)
 
 
 def _translated(machine: Machine) -> Findings:

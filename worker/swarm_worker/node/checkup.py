@@ -19,7 +19,7 @@ from swarm_api.defaults import API_PORT, SYSTEMD_UNIT, WIREGUARD_PORT
 from swarm_api.doctor_pb2 import Check, CheckList, PrepareJoinRequest
 from swarm_api.doctor_pb2_grpc import DoctorStub
 from swarm_api.node_doctor_pb2 import ExamineRequest, ExamineResponse, Prober, SendProbesRequest, SendProbesResponse
-from swarm_api.node_pb2 import JoinRequest, StatusRequest
+from swarm_api.node_pb2 import JoinRequest, StatusRequest, StatusResponse
 from swarm_api.node_pb2_grpc import NodeControlStub
 from swarm_api.security.identity import CLOCK_SKEW, load_certificate, utc_now
 from swarm_api.security.renewal import overdue_warning
@@ -48,9 +48,10 @@ _ORDER_S = 8.0  # for those that a manager was only asked for
 class NodeDoctor:
     """The service of node_doctor.proto."""
 
-    def __init__(self, config: Config, identity: NodeIdentity) -> None:
+    def __init__(self, config: Config, identity: NodeIdentity, manager_problem: str = "") -> None:
         self._identity = identity
-        self._machine = machine_at(config, identity.node, is_manager=identity.node.is_manager)
+        machine = machine_at(config, identity.node, is_manager=identity.node.is_manager)
+        self._machine = replace(machine, manager_problem=manager_problem)
 
     async def Examine(self, requests: AsyncIterator[ExamineRequest]) -> AsyncIterator[ExamineResponse]:  # noqa: N802 - gRPC's
         """Listen for probes until the second request; then check everything."""
@@ -95,7 +96,10 @@ async def _checks(config: Config, request: JoinRequest) -> list[Check]:
         return [about(Check.SUBJECT_CERTIFICATE, failure(str(error)))]
     if identity:
         machine = machine_at(config, identity.node, is_manager=identity.node.is_manager)
-        return [about(Check.SUBJECT_NODE, await _daemon(config)), *await _of_node(machine, identity, is_alone=True)]
+        status = await _daemon_status(config)
+        if status and not status.locked:  # that is the daemon's finding
+            machine = replace(machine, manager_problem=status.manager_problem)
+        return [about(Check.SUBJECT_NODE, _about_daemon(status)), *await _of_node(machine, identity, is_alone=True)]
     if request.remote_addresses:
         machine, found = await _before_join(config, request)
     else:
@@ -110,7 +114,8 @@ async def _checks(config: Config, request: JoinRequest) -> list[Check]:
 
 async def _of_node(machine: Machine, identity: NodeIdentity, *, is_alone: bool = False) -> list[Check]:
     certificate = about(Check.SUBJECT_CERTIFICATE, about_certificate(identity, is_alone=is_alone))
-    managers = await asyncio.to_thread(lambda: [about(Check.SUBJECT_MANAGERS, one) for one in _managers(identity)])
+    found = _managers(identity, machine.manager_problem)
+    managers = await asyncio.to_thread(lambda: [about(Check.SUBJECT_MANAGERS, one) for one in found])
     return [certificate, *managers, *await asyncio.to_thread(examine, machine)]
 
 
@@ -128,8 +133,11 @@ def about_certificate(identity: NodeIdentity, *, is_alone: bool) -> Check:
     return ok(f"Valid until {ends:%Y-%m-%d %H:%M} UTC.")
 
 
-def _managers(identity: NodeIdentity) -> Findings:
+def _managers(identity: NodeIdentity, own_problem: str) -> Findings:
     own, addresses = identity.credentials, identity.manager_addresses()
+    if own_problem:
+        yield failure(f"This node's manager does not run. {own_problem}")
+        addresses = [address for address in addresses if address != identity.node.advertise_address]
     credentials = Credentials(own.ca_pem, own.certificate_pem, own.key_pem)
     for address in addresses:
         found = probe(Endpoint(dial_address(identity.node, address), credentials), join.CONNECT_S)
@@ -138,7 +146,8 @@ def _managers(identity: NodeIdentity) -> Findings:
             yield failure(f"The manager at {address} {found.outcome.value}{detail}: run 'swarm-cli doctor' there, too.")
         elif round_trip_s := _round_trip_s(dial_address(identity.node, address)):
             yield from about_distance(address, round_trip_s, is_manager=identity.node.is_manager)
-    yield ok(f"This node is admitted at {listed(addresses)}.")
+    if addresses:
+        yield ok(f"This node is admitted at {listed(addresses)}.")
 
 
 def _round_trip_s(address: str) -> float | None:
@@ -147,11 +156,16 @@ def _round_trip_s(address: str) -> float | None:
     return min((found.connect_s for found in handshakes if found), default=None)
 
 
-async def _daemon(config: Config) -> Check:
+async def _daemon_status(config: Config) -> StatusResponse | None:
     try:
         async with grpc.aio.insecure_channel(f"unix:{config.node_socket}") as channel:
-            status = await NodeControlStub(channel).Status(StatusRequest(), timeout=join.CONNECT_S)
+            return await NodeControlStub(channel).Status(StatusRequest(), timeout=join.CONNECT_S)
     except grpc.aio.AioRpcError:
+        return None
+
+
+def _about_daemon(status: StatusResponse | None) -> Check:
+    if status is None:
         return failure("The daemon (swarm-worker) does not answer.", f"systemctl restart {SYSTEMD_UNIT}")
     if status.locked:
         return failure("This node's manager is locked.", "swarm-cli unlock")

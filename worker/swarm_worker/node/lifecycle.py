@@ -446,6 +446,7 @@ def _status_of(services: NodeServices) -> StatusResponse:
         connected=services.session.connected.is_set(),
         leader_address=services.session.leader,
         manager_state=services.manager_state,
+        manager_problem=services.manager_problem or None,
         locked=services.manager_is_locked,
         engine_error=services.agent.description.engine_error,
         managers=node.managers,

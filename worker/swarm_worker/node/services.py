@@ -8,6 +8,7 @@ role, and then starts a manager, or stops it and removes its data.
 """
 
 import asyncio
+import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import aclosing
 from functools import partial
@@ -64,6 +65,7 @@ LEAVE_RAFT_S = 10.0
 NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
 MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine loads Python's modules for long
 LAST_REPORTS_S = 2.0
+MANAGER_POLL_S = 2.0  # for why the manager does not run
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
 _DRAIN = node_readings_pb2.DESCRIPTOR.services_by_name["NodeDrain"]
 _READINGS = node_readings_pb2.DESCRIPTOR.services_by_name["NodeReadings"]
@@ -106,6 +108,7 @@ class NodeServices:
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
             web_problem=self._web_problem,
+            manager_problem=lambda: self.manager_problem,
             log_drain_problem=lambda: self._log_drain.problem.text,
             on_programmed=lambda items, position: self.proxy.follow(items, position),
             keep_log=self._keep_log,
@@ -172,6 +175,25 @@ class NodeServices:
         return self.supervisor.state if self.supervisor else ""
 
     @property
+    def manager_problem(self) -> str:
+        """Why this node's manager does not run, and the remedy, in whole sentences; `status` and `doctor` show it."""
+        if self.manager_is_locked:
+            return "It is locked: run 'swarm-cli unlock' on its machine."
+        return self.supervisor.problem if self.supervisor else ""
+
+    def _manager_listens(self) -> bool:
+        """Return whether the manager's socket takes a connection; one that has crashed leaves the file behind."""
+        with socket.socket(socket.AF_UNIX) as trial:
+            trial.setblocking(False)
+            return trial.connect_ex(str(self._config.manager_socket)) == 0
+
+    async def _report_manager_problem(self) -> None:
+        while True:
+            await asyncio.sleep(MANAGER_POLL_S)
+            if self.manager_problem != self.agent.description.manager_problem:
+                await self.agent.describe()
+
+    @property
     def manager_is_locked(self) -> bool:
         """Whether the manager on this node waits for the unlock key."""
         return self.supervisor is not None and self._config.locked_mark.exists()
@@ -197,6 +219,7 @@ class NodeServices:
                 self._group.create_task(self._log_drain.run(), name="log drain")
                 self._group.create_task(self._traffic.run(), name="traffic")
                 self._group.create_task(self._listener_watch.run(), name="listeners")
+                self._group.create_task(self._report_manager_problem(), name="manager's problem")
                 self._session_task = self._group.create_task(self.session.run(), name="session")
                 if endpoint := metrics_endpoint(self._config):
                     from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
@@ -213,7 +236,7 @@ class NodeServices:
         if method := _DOCTOR.methods_by_name.get(rpc):
             from swarm_worker.node.checkup import NodeDoctor  # most nodes are never asked
 
-            answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
+            answers = call_method(NodeDoctor(self._config, self.identity, self.manager_problem), method, requests)
         elif rpc == "ReadRouteLogs":
             from swarm_worker.rpc.route_logs import READ_ROUTE_LOGS, AccessLogRpcs  # most nodes have no routes
 
@@ -319,7 +342,9 @@ class NodeServices:
         if self.identity.node.is_manager and self.supervisor is None:
             config = self._config
             command = manager_command(config, "run")
-            self.supervisor = Supervisor(command, config.manager_log_file, config.manager_pid_file)
+            self.supervisor = Supervisor(
+                command, config.manager_log_file, config.manager_pid_file, self._manager_listens
+            )
             self._supervising = self._group.create_task(self.supervisor.run(), name="manager")
         elif not self.identity.node.is_manager and self.supervisor is not None:
             log.info("this node is not a manager any more")

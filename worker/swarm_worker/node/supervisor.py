@@ -7,14 +7,16 @@ version. The manager's output goes to `<state>/log/manager.log`.
 
 import asyncio
 import contextlib
+import json
 import os
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.files.atomic_file import open_log, write_private
 from swarm_api.releases import VERSION
 
@@ -23,6 +25,9 @@ from swarm_worker import procfs
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
 STABLE_S = 30.0  # a manager that ran this long is restarted after the shortest pause again
 STOP_GRACE_S = 10.0
+SETTLE_S = 2.0  # a manager has started once it serves at two looks that are this far apart
+_LASTING_FAILURES = 2  # in a row; after a single one, it has merely restarted
+_TAIL_BYTES = 64 * 1024  # of the log; its last line may hold a traceback
 
 log = structlog.get_logger(__name__)
 
@@ -52,13 +57,18 @@ class Process:
 class Supervisor:
     """Starts the manager, restarts it when it exits, stops it on request."""
 
-    def __init__(self, command: Sequence[str], log_file: Path, pid_file: Path) -> None:
+    def __init__(
+        self, command: Sequence[str], log_file: Path, pid_file: Path, is_serving: Callable[[], bool] = lambda: True
+    ) -> None:
         self._command = list(command)
+        self._is_serving = is_serving
         self._log_file = log_file
         self._pid_file = pid_file
         self._version_file = pid_file.with_suffix(".version")
         self._process: Process | None = None
+        self._failures = 0  # since the manager last started well
         self.state = "starting"  # for people
+        self.problem = ""  # why the manager keeps ending; it stays through the attempts, until one succeeds
 
     async def run(self) -> None:
         """Supervise until cancelled. The manager keeps running: `stop` stops it, and the next `run` finds it."""
@@ -66,12 +76,38 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         while True:
             began = loop.time()
-            code = await self._run_once()
+            settling = asyncio.create_task(self._notice_start())
+            try:
+                code = await self._run_once()
+            finally:
+                settling.cancel()
+            if code:
+                self._notice_failure(code)
             backoff_s = BACKOFF_S[0] if loop.time() - began > STABLE_S else backoff_s
             self.state = f"restarting: {_ending(code)}; {self.last_words()}"
             log.warning("the manager exited", exit_code=code, restart_in_s=backoff_s)
             await asyncio.sleep(backoff_s)
             backoff_s = min(backoff_s * 2, BACKOFF_S[1])
+
+    async def _notice_start(self) -> None:
+        """Forget the failures once the manager serves, and has not ended right after that."""
+        was_serving = False
+        while self._failures:
+            await asyncio.sleep(SETTLE_S)
+            is_serving = self._is_serving()
+            if was_serving and is_serving:
+                self._failures, self.problem = 0, ""
+            was_serving = is_serving
+
+    def _notice_failure(self, code: int) -> None:
+        self._failures += 1
+        if self._failures < _LASTING_FAILURES:
+            return
+        if code < 0:  # it had no time for last words
+            cause = f"It was {_ending(code)}: 'dmesg' shows whether the machine ran out of memory"
+        else:
+            cause = _cause_in(self.last_words())
+        self.problem = f"{cause[:1].upper()}{cause[1:MAX_PROBLEM_LENGTH].rstrip('.')}."
 
     def is_running(self) -> bool:
         """Return whether the manager runs, also if an earlier daemon started it."""
@@ -81,7 +117,7 @@ class Supervisor:
         """The last line of the manager's log."""
         try:
             with self._log_file.open("rb") as file:
-                file.seek(max(0, self._log_file.stat().st_size - 4096))
+                file.seek(max(0, self._log_file.stat().st_size - _TAIL_BYTES))
                 lines = file.read().decode(errors="replace").splitlines()
         except OSError:
             return "its log is empty"
@@ -103,6 +139,8 @@ class Supervisor:
             child = self._start()
         except OSError as error:
             log.error("the manager could not be started", error=str(error))  # noqa: TRY400 - no traceback for people
+            with contextlib.suppress(OSError), open_log(self._log_file) as output:
+                output.write(f"the manager could not be started: {error}\n".encode())
             return 127
         self._process, self.state = Process.of(child.pid), "running"
         await _end_of(child.pid)
@@ -174,3 +212,15 @@ def _ending(code: int | None) -> str:
     if code is None:
         return "it exited"
     return f"killed by signal {-code}" if code < 0 else f"exited with code {code}"
+
+
+def _cause_in(line: str) -> str:
+    """Return what the last line of the log says: the manager's refusal, the end of a traceback, or an event."""
+    try:
+        event = json.loads(line)
+    except ValueError:
+        event = None
+    if not isinstance(event, dict):
+        return line.removeprefix("swarm-manager: ")
+    exception = str(event.get("exception", "")).strip().rpartition("\n")[2]
+    return ": ".join(str(part) for part in (event.get("event"), event.get("error"), exception) if part) or line

@@ -67,6 +67,7 @@ class Agent:
         pin_copy: PinCopy = no_copy,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
         web_problem: Callable[[], str] = str,
+        manager_problem: Callable[[], str] = str,
         log_drain_problem: Callable[[], str] = str,
         on_programmed: OnProgrammed = lambda *_: None,
         keep_log: Callable[[str], Coroutine[Any, Any, None]] | None = None,
@@ -93,6 +94,7 @@ class Agent:
         self._keep_log = keep_log
         self._identify_images = identify_images
         self._web_problem = web_problem
+        self._manager_problem = manager_problem
         self._log_drain_problem = log_drain_problem
         self._network = network
         self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks, on_programmed)
@@ -426,6 +428,7 @@ class Agent:
         description.MergeFrom(self._network_condition)
         description.network_problems.extend(_without_engine_error(description.engine_error, self._network_problems))
         description.web_problem = self._web_problem()
+        description.manager_problem = self._manager_problem()
         description.log_drain_problem = self._log_drain_problem()
         description.proxy_problem = self._proxy_problem
         description.stuck_tasks.update(self._stuck_tasks)

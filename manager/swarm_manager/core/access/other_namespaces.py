@@ -33,7 +33,7 @@ M = TypeVar("M", bound=Message)
 _LISTING_OTHERS = frozenset({"NodeDescription", "ClusterSpec", "Volume"})
 #: By message, the fields that may quote what a node says of its problems.
 _QUOTING_NODES = {
-    "NodeDescription": ("network_problems", "proxy_problem"),
+    "NodeDescription": ("network_problems", "proxy_problem", "manager_problem"),
     "ListNodesResponse": ("warnings",),
     "GetInfoResponse": ("warnings",),
     "ClusterEvent": ("reason", "message"),

@@ -135,6 +135,7 @@ def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks
             ("encryption", encryption_error(node) if encrypts else ""),
             *(("network", text) for text in node.description.network_problems if is_ready),
             ("log_drain", _about_log_drain(node) if is_ready else ""),
+            ("manager_stopped", _about_stopped_manager(node) if is_ready else ""),
             ("web_port", node.description.web_problem if is_ready and node.manager_address else ""),
             ("manager_unreachable", _about_silence(silent[node.id]) if node.id in silent else ""),
         ]
@@ -156,6 +157,11 @@ def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) 
     if view.nodes and not is_finalized(view) and not nodes_behind(view):
         text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features permanently."
         yield Problem("upgrade", text)
+
+
+def _about_stopped_manager(node: Node) -> str:
+    problem = node.description.manager_problem
+    return problem and f"Its manager does not run. {problem}"
 
 
 def _about_log_drain(node: Node) -> str:

@@ -160,6 +160,7 @@ def _standing(view: View, node_id: str) -> tuple[object, ...]:
         machine.platform,
         machine.engine,
         list(machine.network_problems),
+        machine.manager_problem,
         dict(machine.stuck_tasks),
         view.facts[node_id].refusal,
     )

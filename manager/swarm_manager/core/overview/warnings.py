@@ -40,6 +40,7 @@ WORDING = {
         "Accept the change if you made it, or give the node a host name of its own.",
     ),
     "manager_dead": ("A dead manager cannot be removed", "Bring it back, or promote another node."),
+    "manager_stopped": ("The manager of {name} does not run", "Remove the cause on that machine."),
     "manager_unreachable": (
         "Manager {name} is unreachable",
         "Bring it back, or replace it: promote another node, then demote this one.",
@@ -55,7 +56,7 @@ WORDING = {
     "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }
 #: The other warnings end with a colon and advice for the command line.
-_WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "network"})
+_WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "manager_stopped", "network"})
 
 
 def cluster_problems(view: View, managers: Managers, wall_ns: int) -> Iterator[Finding]:
