@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {
+NEW_FEATURES: dict[str, str] = {}
+
+_FEATURES_OF_0_6 = {
     "DeployStackRequest.overwrite_files": "Overwriting the files of a written folder",
     "RestoreVolumeRequest.upload_id": "Overwriting the large files of a written folder",
     "Command.COMMAND_CLOSE_PORTS": "Closing a port that waits for its removal",
@@ -182,6 +184,7 @@ _FEATURES_OF_0_3 = {
 }
 _FEATURES = {
     RELEASE: NEW_FEATURES,
+    Release(0, 6): _FEATURES_OF_0_6,
     Release(0, 5): _FEATURES_OF_0_5,
     Release(0, 4): _FEATURES_OF_0_4,
     Release(0, 3): _FEATURES_OF_0_3,

@@ -6,6 +6,7 @@ from subprocess import CompletedProcess
 import pytest
 from swarm_api.client import PreconditionError
 from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.features import NEW_FEATURES
 from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -29,9 +30,11 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: A request with one of `NEW_FEATURES`, and a setting that was new in the previous release.
-NEW_REQUEST = DeployStackRequest(name="new", overwrite_files=["*"], dry_run=True)
-NEW_REQUEST.services.add(
+#: A change that counts as one of `NEW_FEATURES`.
+NEW_REQUEST = ServiceSpec(max_unavailable=1)
+#: A request that was new in the previous release, and the latest setting that a release has added to a spec.
+PREVIOUS_REQUEST = DeployStackRequest(name="new", overwrite_files=["*"], dry_run=True)
+PREVIOUS_REQUEST.services.add(
     annotations={"name": "new_web"},
     replicated={},
     task={"container": {"image": "busybox:local", "pull_policy": "PULL_POLICY_NEVER"}},
@@ -50,7 +53,10 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
 
 
 def send_new_request(cluster: Upgrading) -> None:
-    cluster.client.stacks.deploy(NEW_REQUEST)
+    """This release has no new request yet, so this one joins the table of the client."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(NEW_FEATURES, "ServiceSpec.max_unavailable", "A new request")
+        cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
 
 
 @pytest.fixture(scope="module")
@@ -105,6 +111,7 @@ def test_a_service_update_continues_through_the_upgrade(cluster: Upgrading, new:
 @pytest.mark.usefixtures("swarm")
 def test_only_new_features_wait_for_finalize(cluster: Upgrading) -> None:
     cluster.client.services.edit("web", lambda spec: spec.MergeFrom(PREVIOUS_SETTING))
+    cluster.client.stacks.deploy(PREVIOUS_REQUEST)
     with pytest.raises(PreconditionError, match="needs cluster version"):
         send_new_request(cluster)
 

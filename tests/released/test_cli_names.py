@@ -9,7 +9,7 @@ from testbed import releases
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-COMMITS = ("fdb8e1df", "7406052a", "c41fc506", "c8008346")
+COMMITS = ("fdb8e1df", "7406052a", "c41fc506", "c8008346", "9bdf0f84")
 
 
 @pytest.mark.skipif(not releases.has_previous(), reason="needs the repository's history")

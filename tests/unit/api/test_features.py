@@ -13,7 +13,7 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.control_pb2 import DeployStackRequest, UpdateNodeRequest
 from swarm_api.features import NEW_FEATURES, names_in, new_feature
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, FileArchive
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.rpc.permissions import read_rules
 
@@ -24,16 +24,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {
-    "VolumeChunk.set_aside",  # only nodes send it
-    "DeployStackRequest.sent_folders",  # the request is complete without them
-    "DeployStackRequest.can_upload",  # a large folder stays a path on the nodes
-    "DeployStackRequest.missing_inputs",  # only the leader's own process sends it
-    "DeployStackRequest.is_before_0_5",  # only the manager sets it
-    "Mount.has_ignored_database",  # likewise
-    "Mount.has_tracked_files",  # likewise
-    *(f"Entry.{field.name}" for field in FileArchive.Entry.DESCRIPTOR.fields),  # in `sent_folders`
-}
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:

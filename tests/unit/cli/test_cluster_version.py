@@ -138,7 +138,7 @@ def test_the_state_keeps_the_previous_format_until_then(cluster: ServedCluster, 
     assert after_deploy("web:1") == (2, 2, 0)
     report(cluster, "n2", is_running=True)
     client.upgrade.finalize()
-    assert after_deploy("web:2") == (7, 7, 2)
+    assert after_deploy("web:2") == (8, 8, 2)
     with pytest.raises(PreconditionError, match="cannot go back"):
         client.upgrade.plan("0.1.0")
 

@@ -30,7 +30,15 @@ from swarm_manager.core.state.transaction import Transaction
 
 #: The version of entries, snapshots and backups, by the cluster's version. Each release has its own: that is what stops
 #: a manager of the previous release once an upgrade is finalized.
-SCHEMAS = {Release(0, 1): 2, Release(0, 2): 3, Release(0, 3): 4, Release(0, 4): 5, Release(0, 5): 6, Release(0, 6): 7}
+SCHEMAS = {
+    Release(0, 1): 2,
+    Release(0, 2): 3,
+    Release(0, 3): 4,
+    Release(0, 4): 5,
+    Release(0, 5): 6,
+    Release(0, 6): 7,
+    Release(0, 7): 8,
+}
 #: This build reads all versions up to this one.
 SCHEMA_VERSION = max(SCHEMAS.values())
 
