@@ -38,6 +38,7 @@ from swarm_worker.net.kernel.commands import ENVIRONMENT
 from swarm_worker.node.addresses import complete_addresses
 from swarm_worker.node.checkup import about_certificate, check_this_machine
 from swarm_worker.node.identity import NodeIdentity
+from swarm_worker.node.preflight import machine_at
 from swarm_worker.node.storage import NodeStore
 
 from tests.ports import free_ports
@@ -329,3 +330,11 @@ def test_no_firewall_is_blamed_for_a_manager_that_does_not_run(problem: str, exp
         probers=[Prober(name="n1", connections={port: Probe.CONNECTION_REFUSED})],
     )
     assert [check.finding.partition(" on ")[0] for check in reachable(machine)] == expected
+
+
+def test_a_machine_is_checked_at_the_addresses_that_were_given() -> None:
+    at = JoinRequest(advertise_address="10.0.0.1:2377", listen_address="10.0.0.2:2377", data_path_address="10.0.0.3")
+    machine = machine_at(Config(), at, is_manager=True)
+    assert machine.address == "10.0.0.1"
+    assert machine.manager_listens_at[0] == ("10.0.0.2", 2377)
+    assert machine.overlay_address == "10.0.0.3"

@@ -32,7 +32,6 @@ class Machine:
     config: Config
     is_manager: bool
     is_node: bool = False
-    manager_problem: str = ""  # why its manager does not run
     advertise_address: str = ""
     listen_address: str = ""
     data_path_address: str = ""
@@ -41,6 +40,7 @@ class Machine:
     clock_ahead_s: float | None = None  # of a manager's
     probers: Sequence[Prober] = ()
     arrived: Mapping[tuple[int, int], str] = field(default_factory=dict)  # (nonce, UDP port) -> a probe's source
+    manager_problem: str = ""  # why its manager does not run
 
     @property
     def address(self) -> str:
