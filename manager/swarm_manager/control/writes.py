@@ -14,8 +14,9 @@ Theory of operation
 
     The change set carries the request's id and reply, which the state remembers.  When the same id comes again, its
     first reply is returned and nothing is done, so clients can repeat a request through a failover.  Objects in a
-    reply are shown as they are after the commit, with the version it gave them.  A fingerprint of the request is kept
-    with the id, so that another request with the same id is refused, and not taken for a repetition.
+    reply are shown as the commit left them, for as long as the store remembers that version (`Store.object_at`).  A
+    fingerprint of the request is kept with the id, so that another request with the same id is refused, and not taken
+    for a repetition.
 
     The audit log's record of a write is in its change set: there is none without the other.
 """
@@ -78,8 +79,8 @@ async def write(
         if known is not None:
             if (conflict := reused_id(known, fingerprint)) is not None:
                 raise RefusedError(conflict.reason)
-            first = _with_version(reply_type.FromString(known.reply), known.index)
-            return builder, _as_committed(first, snapshot, is_repeated=True)
+            first = reply_type.FromString(known.reply)
+            return builder, _as_committed(first, known.index, store, snapshot, is_repeated=True)
         decided = decide_and_check(decide, snapshot, builder)
         for service in keep_targets(snapshot, builder.change_set):
             builder.amend(service)
@@ -113,7 +114,7 @@ async def write(
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
             outcome = await _uninterrupted(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
-            return _as_committed(_with_version(reply_type.FromString(outcome.reply), outcome.index), store.snapshot)
+            return _as_committed(reply_type.FromString(outcome.reply), outcome.index, store, store.snapshot)
         conflict = outcome
     if conflict is None:
         raise VersionConflictError("Others keep changing what this request is about; try again.")
@@ -183,16 +184,19 @@ def _with_version(reply: M, version: int) -> M:
     return reply
 
 
-def _as_committed(reply: M, view: View, *, is_repeated: bool = False) -> M:
-    """The reply with its objects as they are now. Who repeats a request may have lost the right to see them."""
+def _as_committed(reply: M, index: int, store: Store, view: View, *, is_repeated: bool = False) -> M:
+    """The reply with its objects as this commit left them. Who repeats a request may no longer see them."""
     for field, value in reply.ListFields():
         kind = KIND_OF_NOUN.get(field.name)
         if kind is None or not isinstance(value, kind.message):
             continue
         stored = view.get(kind.number, value.id)
-        if stored is not None and (not is_repeated or permitted.sees(view)(stored)):
-            value.ParseFromString(redacted(stored).SerializeToString())
-    return reply
+        if stored is None or (is_repeated and not permitted.sees(view)(stored)):
+            continue
+        if stored.meta.version.index > index:
+            stored = store.object_at(kind.number, value.id, index) or stored
+        value.ParseFromString(redacted(stored).SerializeToString())
+    return _with_version(reply, index)
 
 
 def refuse_stale(store: Store, current: Stored, decided_on: int, what: str) -> None:

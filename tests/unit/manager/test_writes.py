@@ -12,6 +12,7 @@ from swarm_api.control_pb2 import (
     CreateServiceRequest,
     RemoveRequest,
     UpdateConfigRequest,
+    UpdateServiceRequest,
 )
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Config
@@ -168,6 +169,17 @@ async def test_a_repeated_request_shows_the_object_as_it_is_now(control: Control
     repeated = await control.CreateConfig(request)
     assert not repeated.config.HasField("spec")
     assert not store.snapshot.configs
+
+
+async def test_a_repeated_write_does_not_answer_with_a_later_one(control: ControlRpcs) -> None:
+    def spec(image: str) -> dict:
+        return {"annotations": {"name": "web"}, "replicated": {}, "task": {"container": {"image": image}}}
+
+    created = (await control.CreateService(CreateServiceRequest(spec=spec("web:1")))).service
+    mine = UpdateServiceRequest(id="web", version=created.meta.version, spec=spec("web:2"), request_id="r1")
+    first = await control.UpdateService(mine)
+    await control.UpdateService(UpdateServiceRequest(id="web", version=first.service.meta.version, spec=spec("web:3")))
+    assert await control.UpdateService(mine) == first
 
 
 async def test_a_decision_holds_for_the_term_of_its_snapshot_only(store: LaggingStore) -> None:
