@@ -17,6 +17,8 @@
 `rpc/status.py` maps them to status codes.
 """
 
+from pathlib import Path
+
 from swarm_api.client.errors import NOTHING_DONE
 from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorDetail, ErrorReason, Remedy
 
@@ -76,6 +78,13 @@ class NotLeaderError(UnavailableError):
 
     trailing: tuple[tuple[str, str], ...] = (NOTHING_DONE,)  # so that clients know that the outcome is not in doubt
 
+    @classmethod
+    def because_of(cls, reason: ManagerError) -> "NotLeaderError":
+        """Say the same as the reason, with its remedy, and send the caller to another manager."""
+        error = cls(str(reason))
+        error.detail = reason.detail
+        return error
+
 
 class OutcomeUnknownError(UnavailableError):
     """The write may or may not have been committed; a retry with the same request id tells."""
@@ -98,6 +107,15 @@ class TooOldError(ManagerError):
 
 class StartError(ManagerError):
     """This process cannot start or continue; the text says why and what to do."""
+
+    @classmethod
+    def for_damage(cls, damage: str, manager_dir: Path) -> "StartError":
+        """Add the commands that replace a manager's data."""
+        return cls(
+            f"{damage.rstrip('.')}. If the other managers have a quorum, run 'mv {manager_dir} {manager_dir}.damaged' "
+            "and 'swarm-cli rejoin --token TOKEN' on this manager's machine, with the token that 'swarm-cli join-token "
+            "manager' prints on another. Without one, first bring them back, or recover or restore the cluster."
+        )
 
 
 def capitalized(text: str) -> str:

@@ -60,7 +60,7 @@ class LeadershipTransferFailed(RaftError):  # noqa: N818 - as above
 
 
 #: What to do about CorruptData.
-REMEDY = "remove this manager from the cluster and let it join again, or restore its data folder from a backup"
+REMEDY = "this manager must join again without its data"
 
 
 class CorruptData(RaftError):  # noqa: N818 - as above

@@ -143,7 +143,7 @@ def refuse_taken_port(address: str) -> None:
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             trial.bind(target)
     except OSError as error:
-        raise StartError(f"cannot listen on {address}: {error.strerror}") from error
+        raise StartError(f"cannot listen on {address}: {error.strerror}; run 'swarm-cli doctor' there") from error
 
 
 def bind(bind_port: Callable[[], int], address: str) -> None:

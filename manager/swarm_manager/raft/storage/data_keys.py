@@ -150,10 +150,7 @@ class KeyFile:
         return KeysUnusable(f"the key file in {self._disk.describe()} is damaged; {_REMEDY}")
 
 
-_REMEDY = (
-    "without it this manager's data cannot be read: restore the file from a copy, or remove this manager from the "
-    "cluster and let it join again"
-)
+_REMEDY = "without it this manager's data cannot be read: restore the file from a copy, or let this manager join again"
 
 
 class KeyRing:

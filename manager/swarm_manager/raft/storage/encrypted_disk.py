@@ -57,7 +57,7 @@ def open_disk(
         if any(is_encrypted(_beginning(data, name)) for name in data.names()):
             raise KeysUnusable(
                 f"the data in {data.describe()} is encrypted, but its key file is missing: restore that file from a "
-                "copy, or remove this manager from the cluster and let it join again"
+                "copy, or let this manager join again"
             )
         ring = key_file.create(adopts_plain=bool(data.names()))
     disk = EncryptedDisk(data, ring, random=random)

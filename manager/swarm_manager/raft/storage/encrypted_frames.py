@@ -30,7 +30,7 @@ from typing import NamedTuple
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from swarm_manager.raft.errors import CorruptData, KeysUnusable
+from swarm_manager.raft.errors import REMEDY, CorruptData, KeysUnusable
 
 KEY_BYTES = 32
 PIECE_BYTES = 256 << 10  # of a whole file: so much is encrypted at once, which holds the GIL for some 0.05 ms
@@ -212,8 +212,7 @@ class Opener:
         if head.key_id not in self._keys():
             raise KeysUnusable(
                 f"the file {name!r} in {where} is encrypted with the key {head.key_id.hex()}, which this manager's key "
-                "file does not hold: put back the key file that belongs to these data, or remove this manager from the "
-                "cluster and let it join again"
+                "file does not hold: put back the key file that belongs to these data, or let this manager join again"
             )
         return {head.key_id}
 
@@ -223,8 +222,7 @@ class Opener:
             if self._vouches_for(name, file, place, bad):
                 raise CorruptData(
                     f"the file {name} in {where} is damaged at byte {bad}, in a part that had been written safely: "
-                    "the disk lost data or the file was tampered with; remove this manager from the cluster and let it "
-                    "join again, or restore its data folder from a backup"
+                    f"the disk lost data or the file was tampered with; {REMEDY}"
                 )
             place = file.find(_MARKER, place + 1)
 
