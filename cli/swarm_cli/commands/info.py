@@ -167,6 +167,8 @@ def _quorum(answer: GetInfoResponse) -> Cell:
         return Cell("unknown")
     if spare < 0:
         return Cell(f"{text}: lost, nothing can be changed", "red")
+    if not answer.leader_id:
+        return Cell("enough managers are connected, but nothing can be changed until they have elected a leader", "red")
     return Cell(f"{text}, {spare} more may fail", "green" if spare else "yellow")
 
 

@@ -39,7 +39,9 @@ class _Judged(NamedTuple):
 def print_status(status: Status) -> None:
     """Print a line for each kind of thing, and then the problems."""
     if not status.has_quorum:
-        _print("This is what one manager last knew. It has no leader, so things may have changed since.", color="red")
+        knows_leader = any(node.leader for node in status.overview.nodes)
+        lack = "gets no answer from the leader" if knows_leader else "has no leader"
+        _print(f"This is what one manager last knew. It {lack}, so things may have changed since.", color="red")
         echo()
     for title, things in _sections(status):
         _print(_summary(things), title=title.ljust(_TITLE_WIDTH))

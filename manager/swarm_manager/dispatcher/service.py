@@ -69,7 +69,7 @@ class AskLeaderError(RefusedError):
     """This manager does not lead; the trailing metadata names the leader."""
 
     def __init__(self, leader_address: str | None) -> None:
-        super().__init__("This manager does not lead; ask the leader.")
+        super().__init__("This manager does not lead; ask the leader." if leader_address else "It knows no leader.")
         self.trailing = ((LEADER_ADDRESS, leader_address),) if leader_address else ()
 
 

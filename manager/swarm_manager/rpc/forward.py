@@ -26,9 +26,11 @@ from typing import Any
 
 import grpc
 from google.protobuf.message import Message
+from swarm_api.client.error_detail import detail_in
 from swarm_api.client.errors import NOTHING_DONE
 from swarm_api.client.manager_channel import is_retried, may_be_done
 from swarm_api.runtime.cancellation import reraise_if_cancelled
+from swarm_api.types_pb2 import ErrorDetail
 
 from swarm_manager.errors import (
     JournalFullError,
@@ -60,6 +62,14 @@ _DEADLINE_MARGIN_SHARE = 0.25  # of the caller's time: on a busy machine the ans
 _LEAVE = "/swarm.v1.RaftMembership/Leave"  # cuts this manager off from its leader before the answer comes
 
 Handler = Callable[[Any], Awaitable[Message]]
+
+
+class _NotConnectedError(NotLeaderError):
+    """No connection to the leader could be made."""
+
+
+class _DisconnectedError(UnavailableError):
+    """The connection to the leader broke during the call."""
 
 
 class Forwarder:
@@ -132,6 +142,8 @@ class Forwarder:
             with _HeardFromLeader():
                 async for message in call:
                     yield message
+        except _NotConnectedError as error:
+            raise NotLeaderError.because_of(self._leadership.uncallable_leader()) from error
         except NotLeaderError:
             raise
         except UnavailableError as error:
@@ -143,7 +155,7 @@ class Forwarder:
         """The leader's address; NotLeaderError when none is known, or the call was forwarded before."""
         address = self._leadership.leader_address()
         if address is None or caller.forwarded:
-            raise NotLeaderError(str(self._leadership.no_leader()))
+            raise NotLeaderError.because_of(self._leadership.no_leader())
         return address
 
     async def _ask(self, address: str, caller: Caller, rule: Rule, request: Message, deadline: float | None) -> bytes:
@@ -166,10 +178,20 @@ class Forwarder:
             del answer  # its error refers to this frame: the cycle would keep the request
 
     def _final_error(self, error: UnavailableError, full_disk: str, *, in_doubt: bool) -> ManagerError:
-        reason: ManagerError = error
-        if not self._leadership.leads():
-            reason = JournalFullError(full_disk) if full_disk else self._leadership.no_leader()
+        reason = self._reason(error, full_disk)
         return _doubtful(reason) if in_doubt and not isinstance(reason, OutcomeUnknownError) else reason
+
+    def _reason(self, error: UnavailableError, full_disk: str) -> ManagerError:
+        """Return why the last try failed. While a leader is known, that is never that none leads."""
+        if self._leadership.leads():
+            return error
+        if full_disk:
+            return JournalFullError(full_disk)
+        if self._leadership.leader_address() is None:
+            return self._leadership.no_leader()
+        if isinstance(error, _NotConnectedError | _DisconnectedError):
+            return self._leadership.uncallable_leader()
+        return error
 
 
 def _remaining_s(deadline: float | None) -> float | None:
@@ -177,14 +199,27 @@ def _remaining_s(deadline: float | None) -> float | None:
 
 
 def _doubtful(reason: ManagerError) -> OutcomeUnknownError:
-    return OutcomeUnknownError(
-        f"{sentence(str(reason))} An earlier try may have been done: repeat the request to find out."
-    )
+    doubt = "An earlier try may have been done: repeat the request to find out."
+    error = OutcomeUnknownError(f"{sentence(str(reason))} {doubt}")
+    if reason.detail is not None:
+        error.detail = ErrorDetail(cause=f"{reason.detail.cause} {doubt}", remedy=reason.detail.remedy)
+    return error
 
 
 async def _outcome(call: Any) -> bytes:
     with _HeardFromLeader():
         return bytes(await call)
+
+
+def _unavailable(error: grpc.aio.AioRpcError) -> UnavailableError:
+    """Return what the leader has said, which is a sentence, or else what became of the connection."""
+    text = error.details() or "the leader does not answer"
+    trailing: Any = error.trailing_metadata() or ()
+    if NOTHING_DONE not in tuple(trailing) and not text.endswith("."):
+        return _DisconnectedError(text) if may_be_done(error) else _NotConnectedError(text)
+    said = UnavailableError(text) if may_be_done(error) else NotLeaderError(text)
+    said.detail = detail_in(trailing)
+    return said
 
 
 class _HeardFromLeader:
@@ -200,8 +235,7 @@ class _HeardFromLeader:
         if isinstance(error, grpc.aio.AioRpcError):
             # A connection that breaks has several codes, but callers' retry policies know only UNAVAILABLE.
             if is_retried(error) and error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
-                kind = UnavailableError if may_be_done(error) else NotLeaderError
-                raise kind(error.details() or "the leader does not answer") from error
+                raise _unavailable(error) from error
             trailing: Any = error.trailing_metadata() or ()
             raise StatusError(error.code(), error.details() or error.code().name, trailing) from error
         if isinstance(error, asyncio.CancelledError):

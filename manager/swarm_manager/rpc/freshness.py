@@ -46,7 +46,7 @@ class Freshness:
         if self._caught_up or self._leadership.leads():
             return
         if self._leadership.leader_address() is None:
-            raise NotLeaderError(str(self._leadership.no_leader()))  # also for a full disk: others may have room
+            raise NotLeaderError.because_of(self._leadership.no_leader())  # also for a full disk: others may have room
         raise NotLeaderError("This manager has just started and is still catching up with the others; try again.")
 
     async def confirm(self) -> None:
@@ -66,14 +66,26 @@ class Freshness:
         The error's metadata name the leader, if one is known: `swarm-cli recover` must not take this for a lost quorum.
         """
         try:
+            self._require_quorum()
             await self.confirm()
         except UnavailableError as error:
             leader = self._leadership.leader_address()
             reason = error if leader or self._leadership.leads() else self._leadership.no_leader()
+            cause, remedy = (reason.detail.cause, reason.detail.remedy) if reason.detail else (str(reason), None)
+            own = self._store.snapshot.name_of_node(self._store.raft.node_id)
             refused = NotLeaderError(
-                f"{reason} So this manager cannot tell who may still read its copy of the state; root can, on its "
-                "machine."
+                f"{cause} So this manager cannot tell who may still read its copy of the state, and shows it only on "
+                f"{own} itself",
+                remedy,
             )
             if leader:
                 refused.trailing = (*refused.trailing, (LEADER_ADDRESS, leader))
             raise refused from error
+
+    def _require_quorum(self) -> None:
+        """Do not wait for an election that cannot be held: the caller would give up before it learns the reason."""
+        raft = self._store.raft
+        lost = [member for member in raft.members.values() if member.voter and member.reachable is False]
+        voters = sum(member.voter for member in raft.members.values())
+        if lost and not raft.leader_id and voters - len(lost) < raft.quorum:
+            raise NotLeaderError.because_of(self._leadership.no_leader())

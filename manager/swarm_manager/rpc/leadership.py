@@ -1,11 +1,13 @@
 """Who leads: the address to forward calls to, and the reason when no manager leads."""
 
+import time
 from typing import Protocol
 
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.cluster.lost_quorum import locked_out, names_of, quorum_remedy
 from swarm_manager.errors import JournalFullError, NotLeaderError
-from swarm_manager.store.interface import Store
+from swarm_manager.store.interface import RaftView, Store
 from swarm_manager.store.managers import api_address
 
 
@@ -19,7 +21,10 @@ class Leadership(Protocol):
         """The API address of another manager that leads; None: this one leads, or none is known."""
 
     def no_leader(self) -> NotLeaderError | JournalFullError:
-        """Why no manager leads: how many are reachable and what a quorum is, or this one's full disk."""
+        """Why this manager does not lead: which others are missing, which one leads, or its own full disk."""
+
+    def uncallable_leader(self) -> NotLeaderError | JournalFullError:
+        """What to say when a call does not get through to the leader's API."""
 
 
 class StoreLeadership:
@@ -54,10 +59,49 @@ class StoreLeadership:
                     "there",
                 ),
             )
+        if self._hears_leader(raft):
+            leader = self._store.snapshot.name_of_node(raft.leader_id)
+            return NotLeaderError(f"Manager {leader} has just become the leader; try again.")
+        return self._why_none_leads(raft)
+
+    def uncallable_leader(self) -> NotLeaderError | JournalFullError:
+        """Name the leader and its address, unless Raft has lost it too."""
+        raft, address = self._store.raft, self.leader_address()
+        if address is None or not self._hears_leader(raft):
+            return self.no_leader()
+        own, leader = map(self._store.snapshot.name_of_node, (raft.node_id, raft.leader_id))
+        return NotLeaderError(
+            f"Manager {leader} leads, but {own} cannot call its API at {address}",
+            Remedy(
+                action=f"Check the firewalls and the MTU between {own} and {leader}.",
+                cli=f"check the firewalls and the MTU on the way, with 'swarm-cli doctor' on {leader}",
+            ),
+        )
+
+    @staticmethod
+    def _hears_leader(raft: RaftView) -> bool:
+        leader = raft.members.get(raft.leader_id)
+        return leader is not None and (leader.node_id == raft.node_id or leader.reachable is not False)
+
+    def _why_none_leads(self, raft: RaftView) -> NotLeaderError:
+        view = self._store.snapshot
         voters = [member for member in raft.members.values() if member.voter]
         if not voters:
             return NotLeaderError("No manager leads: this manager has not joined the others yet.")
-        reachable = sum(1 for member in voters if member.node_id == raft.node_id or member.reachable)
+        own = view.name_of_node(raft.node_id)
+        missing = [member.node_id for member in voters if member.node_id != raft.node_id and not member.reachable]
+        reachable = len(voters) - len(missing)
+        if reachable >= raft.quorum:
+            return NotLeaderError(
+                f"No manager leads as far as {own} knows: it has links to enough managers, but no election has ended",
+                Remedy(
+                    action="Try again. If it lasts, check the managers' disks and load, and the network between them.",
+                    cli="try again, and if it lasts, run 'swarm-cli doctor' on each manager",
+                ),
+            )
+        ended = locked_out(view, (member.node_id for member in voters), time.time_ns())
         return NotLeaderError(
-            f"No manager leads: {reachable} of {len(voters)} managers are reachable; a quorum is {raft.quorum}."
+            f"No manager leads: {own} cannot reach {names_of(view, missing)}, so {reachable} of {len(voters)} managers "
+            f"are reachable; a quorum is {raft.quorum}",
+            quorum_remedy(view, raft.node_id, missing, ended),
         )

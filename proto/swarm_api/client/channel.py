@@ -402,6 +402,7 @@ class _Attempts:
         self._backoff_s = _BACKOFF_S[0]
         self._errors: dict[int, str] = {}
         self._answers: dict[int, str] = {}  # the last error that each manager itself sent
+        self._has_remedy: dict[int, bool] = {}  # whether that error says what to do
         self._unexplained: set[int] = set()  # endpoints to probe, because their error is new
         self._probes: dict[int, ProbeResult] = {}
         self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
@@ -428,6 +429,8 @@ class _Attempts:
         said = error.details() or error.code().name
         if _is_from_manager(error):
             self._answers[index] = said
+            trailing: Any = error.trailing_metadata() or ()
+            self._has_remedy[index] = detail_in(trailing) is not None
         elif len(self._endpoints) == 1 and not self._errors:
             self._measure_link()
         if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or index not in self._errors:
@@ -560,10 +563,11 @@ class _Attempts:
         if said == "Deadline Exceeded":
             said = "it does not answer in time (it is overloaded, or waits for a quorum)"
         allowed_s = self.deadline - self._started
-        return (
-            f"The managers cannot serve the request within {allowed_s:.0f} s: {self._endpoints[index].address} "
-            f"says: {said}; check with 'swarm-cli info' that a majority of the managers is running."
-        )
+        endpoint = self._endpoints[index]
+        who = "this node's own manager" if endpoint.is_local else endpoint.address
+        if not self._has_remedy.get(index):
+            said += "; check with 'swarm-cli info' that a majority of the managers is running"
+        return f"The managers cannot serve the request within {allowed_s:.0f} s: {who} says: {said}."
 
 
 def _unknown(reason: ClientError) -> OutcomeUnknownError:

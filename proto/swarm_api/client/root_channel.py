@@ -18,7 +18,7 @@ from swarm_api.client.probe import ProbeOutcome, probe
 
 OWN_MANAGER_IS_DOWN = (
     "This node's own manager does not answer, and the others take this request from people only: run it on another "
-    "manager, or with a context ('swarm-cli context'); 'swarm-cli doctor' checks this one."
+    "manager, or with a context ('swarm-cli context'). 'swarm-cli status' shows what is known of the cause."
 )
 #: Managers before 0.7 take it from people only, so the own manager gets it while it runs.
 _OWN_FIRST = "/swarm.v1.Overview/WatchOverview"

@@ -125,6 +125,18 @@ def test_what_only_root_may_do_waits_for_this_nodes_own_manager(
     connection.close()
 
 
+def test_root_reads_stale_from_its_own_manager_also_after_a_failure_there(
+    start: Start, endpoints: Endpoints, local: tuple[ServedCluster, Endpoint]
+) -> None:
+    """Without a quorum, the others show it nothing."""
+    other, (_, socket_of_node) = start(), local
+    connection = ManagerConnection((socket_of_node, *endpoints(other.address)), stale=True)
+    connection.failed(0)
+    list_nodes(connection)
+    assert connection.endpoint == socket_of_node
+    connection.close()
+
+
 def test_only_the_first_call_has_the_first_budget(endpoints: Endpoints) -> None:
     connection = ManagerConnection(endpoints(f"127.0.0.1:{free_port()}"), budget_s=0.2)
     connection.first_budget_s = 0.1

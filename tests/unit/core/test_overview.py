@@ -30,6 +30,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, ns
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
+from tests.unit.manager.stores import furnished
 from tests.unit.overview_reader import OverviewReader
 
 pytestmark = pytest.mark.rest
@@ -217,6 +218,17 @@ def test_missing_managers_are_named_once_their_absence_lasts() -> None:
     assert titles(0, 30, 0) == ["Node n2 is down", "The quorum is at risk"]
     assert titles(0, 30, 6, stale_since_ns=cluster.now_ns) == ["The managers have no quorum", "Node n2 is down"]
     assert "cannot reach n2 and n3" in cluster.reader.problems[0].reason
+
+
+@pytest.mark.parametrize(("ended", "advice"), [(["n1"], "--token"), (["n1", "n2"], "--from-own-data")])
+def test_a_join_token_is_advised_only_while_the_other_managers_can_take_it(ended: list[str], advice: str) -> None:
+    cluster = Watched()
+    members = [Health(name, True, 0) for name in ("n1", "n2", "n3")]
+    nodes = {name: copy_of(node) for name, node in cluster.snapshot.nodes.items()}
+    for name in ended:
+        nodes[name].certificate_ends.seconds = 1
+    view = furnished(*nodes.values()).snapshot
+    assert f"swarm-cli rejoin {advice}" in warnings.node_warnings(view, members, cluster.now_ns)["n1"]
 
 
 def test_a_network_problem_marks_its_node() -> None:

@@ -49,6 +49,9 @@ class Leadership:
     def leader_address(self) -> str | None:
         return self.address
 
+    def uncallable_leader(self) -> NotLeaderError:
+        return NotLeaderError("The leader cannot be called.")
+
     def no_leader(self) -> NotLeaderError | JournalFullError:
         return self.error
 
@@ -188,6 +191,26 @@ async def test_a_manager_that_leaves_gets_the_answer_without_its_link(
     leadership.set(address=other.address)
     rule = read_rules()["/swarm.v1.RaftMembership/Leave"]
     assert await forwarder.run(ALICE, rule, rule.request_type(), local, None) == b"left"
+
+
+async def test_a_leader_whose_port_is_closed_is_not_taken_for_none(
+    forwarder: Forwarder, leadership: Leadership, other: Other
+) -> None:
+    await other.server.stop(None)
+    leadership.set(address=other.address)
+    with pytest.raises(NotLeaderError, match="The leader cannot be called"):
+        await forwarder.run(ALICE, RULE, REQUEST, local, None)
+    with pytest.raises(NotLeaderError, match="The leader cannot be called"):
+        await anext(forwarder.relay(ALICE, read_rules()["/swarm.v1.Control/Backup"], b"", None))
+
+
+async def test_what_a_known_leader_says_is_passed_on(
+    forwarder: Forwarder, leadership: Leadership, other: Other
+) -> None:
+    other.answer = (grpc.StatusCode.UNAVAILABLE, "Too many proposals wait.", (NOTHING_DONE,))
+    leadership.set(address=other.address)
+    with pytest.raises(NotLeaderError, match="Too many proposals wait"):
+        await forwarder.run(ALICE, RULE, REQUEST, local, None)
 
 
 async def test_without_a_leader_the_reason_is_returned(forwarder: Forwarder, leadership: Leadership) -> None:

@@ -67,6 +67,18 @@ async def test_a_manager_that_cannot_show_its_copy_names_the_leader_that_it_know
     assert dict(refused.value.trailing)[LEADER_ADDRESS] == "10.0.0.2:2377"
 
 
+async def test_a_manager_without_a_quorum_tells_readers_at_once_who_is_missing() -> None:
+    class Waiting(Store):
+        async def catch_up(self):
+            raise AssertionError("this would outlast the caller's deadline")
+
+    store = Waiting()
+    for node_id in ("m2", "m3"):
+        store.members[node_id] = MemberStatus(node_id, "10.0.0.2:2378", voter=True, reachable=False)
+    with pytest.raises(NotLeaderError, match=r"cannot reach m2 and m3.*only on m1 itself; run 'swarm-cli doctor'"):
+        await Freshness(store, StoreLeadership(store)).confirm_to_readers()
+
+
 class _FullDisk(StoreLeadership):
     def no_leader(self) -> JournalFullError:
         return JournalFullError("The disk is full.")

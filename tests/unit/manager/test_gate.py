@@ -116,6 +116,9 @@ class Leadership:
     def leader_address(self) -> str | None:
         return self.address
 
+    def uncallable_leader(self) -> NotLeaderError:
+        return NotLeaderError("The leader cannot be called.")
+
     def no_leader(self) -> NotLeaderError | JournalFullError:
         return NotLeaderError("No manager leads.")
 

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from swarm_api.objects_pb2 import Node
 from swarm_manager.errors import JournalFullError, UnavailableError
 from swarm_manager.rpc.leadership import StoreLeadership
 from swarm_manager.store.interface import MemberStatus, RaftView
@@ -46,3 +47,40 @@ def test_a_manager_of_an_earlier_epoch_says_that_the_cluster_went_on_without_it(
     why = StoreLeadership(Seen(leader_id="", leads=False, superseded=True)).no_leader()
     assert "restored or recovered without it" in str(why)
     assert "swarm-cli rejoin" in str(why)
+
+
+def three(*, reachable: bool) -> dict[str, MemberStatus]:
+    return {f"m{n}": MemberStatus(f"m{n}", f"10.0.0.{n}:2378", voter=True, reachable=reachable) for n in (1, 2, 3)}
+
+
+def test_without_a_quorum_it_says_who_is_missing_and_what_to_type() -> None:
+    why = StoreLeadership(Seen(leader_id="", leads=False, members=three(reachable=False))).no_leader()
+    assert "m1 cannot reach m2 and m3" in str(why)
+    assert "'swarm-cli recover --force-new-cluster' on m1" in str(why)
+
+
+def test_when_the_certificates_have_ended_it_advises_no_recovery() -> None:
+    store = Seen(leader_id="", leads=False, members=three(reachable=False))
+    store.put(*(Node(id=node_id, certificate_ends={"seconds": 1}) for node_id in ("m1", "m2", "m3")))
+    assert str(StoreLeadership(store).no_leader()).endswith(
+        "run 'swarm-cli rejoin --from-own-data' on m1, m2 and m3, whose certificates have ended"
+    )
+
+
+def test_with_enough_links_it_counts_no_managers() -> None:
+    why = StoreLeadership(Seen(leader_id="", leads=False, members=three(reachable=True))).no_leader()
+    assert "no election has ended" in str(why)
+    assert "3 of 3" not in str(why)
+
+
+def test_a_known_leader_is_never_denied() -> None:
+    leadership = StoreLeadership(Seen(leader_id="m2", leads=False, members=three(reachable=True)))
+    assert str(leadership.uncallable_leader()).startswith(
+        "Manager m2 leads, but m1 cannot call its API at 10.0.0.2:2377"
+    )
+    assert "No manager leads" not in str(leadership.no_leader())
+
+
+def test_no_firewall_is_blamed_for_a_leader_that_raft_has_lost_too() -> None:
+    leadership = StoreLeadership(Seen(leader_id="m2", leads=False, members=three(reachable=False)))
+    assert "m1 cannot reach m2 and m3" in str(leadership.uncallable_leader())

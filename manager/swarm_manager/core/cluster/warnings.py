@@ -16,6 +16,7 @@ from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
+from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, locked_out
 from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
@@ -93,7 +94,7 @@ def port_conflicts(view: View, services: Iterable[Service]) -> Iterator[tuple[Se
 def node_warnings(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks = Clocks()) -> dict[str, str]:
     """The warnings about single nodes, by node id; `now_ns` is the wall clock."""
     found: dict[str, str] = {}
-    for problem in _of_nodes(view, members, now_ns, clocks):
+    for problem in _of_nodes(view, list(members), now_ns, clocks):
         found[problem.node_id] = " ".join(filter(None, (found.get(problem.node_id), problem.text)))
     return found
 
@@ -122,13 +123,14 @@ def _encrypts(view: View) -> bool:
     return bool(_always_encrypted.of(view))
 
 
-def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
+def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
+    locked_out_ids = locked_out(view, (member.node_id for member in members if member.voter), now_ns)
     silent = {one.node_id: one.unreachable_s for one in members if one.unreachable_s > MIN_SILENCE_S}
     encrypts = _encrypts(view)
     for node in view.nodes.values():
         is_ready = node.status.state == NodeState.NODE_STATE_READY
         texts = [
-            ("certificate", _about_certificate(view, node, now_ns)),
+            ("certificate", _about_certificate(view, node, now_ns, locked_out_ids)),
             ("machine_changed", _about_claims(node)),
             ("machine_copied", about_copy(node, now_ns)),
             ("clock", _about_clock(clocks.nodes_ahead_s.get(node.id, 0.0))),
@@ -192,12 +194,15 @@ def remove_dead_after_s(cluster: Cluster | None) -> float:
     return duration_ns(cluster.spec.remove_dead_managers_after) / 1e9 if cluster is not None else 0.0
 
 
-def _about_certificate(view: View, node: Node, now_ns: int) -> str:
+def _about_certificate(view: View, node: Node, now_ns: int, locked_out_ids: list[str]) -> str:
     if not node.HasField("certificate_ends"):
         return ""
     left_s = (ns(node.certificate_ends) - now_ns) / 1e9
+    if node.id in locked_out_ids:
+        return f"Its certificate has ended: run '{OWN_DATA_COMMAND}' on it."
     if left_s <= 0:
-        return "Its certificate has ended: run 'swarm-cli rejoin --token TOKEN' on it."
+        when = ", once the managers have a quorum" if locked_out_ids else ""
+        return f"Its certificate has ended: run 'swarm-cli rejoin --token TOKEN' on it{when}."
     configured_ns = duration_ns(view.cluster.spec.certificate_validity) if view.cluster is not None else 0
     return overdue_warning("Its", left_s, configured_ns / 1e9 or CERTIFICATE_VALIDITY_S)
 

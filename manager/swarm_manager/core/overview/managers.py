@@ -9,6 +9,7 @@ from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.states import quorum_of
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.cluster.lost_quorum import locked_out, names_of, quorum_remedy
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.cluster.warnings import MIN_SILENCE_S, Clocks
 from swarm_manager.core.overview.problems import QUORUM_LOST, Finding, found, sentence
@@ -59,14 +60,13 @@ def cluster_row(view: View, managers: Managers) -> ClusterRow:
 
 def missing_names(view: View, managers: Managers) -> str:
     """Name the missing managers for a sentence: `n1, n2 and n3`."""
-    names = sorted(map(view.name_of_node, managers.missing))
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    return names_of(view, managers.missing)
 
 
-def manager_problems(view: View, managers: Managers) -> Iterator[Finding]:
+def manager_problems(view: View, managers: Managers, wall_ns: int) -> Iterator[Finding]:
     """Yield what keeps the manager that answers from working."""
     if managers.stale_since_ns:
-        yield found(_lost_quorum(view, managers))
+        yield found(_lost_quorum(view, managers, wall_ns))
     name = view.name_of_node(managers.own_id)
     for kind, severity, failure, error in (
         ("journal", SEVERITY_ERROR, "cannot store changes", managers.journal_error),
@@ -79,17 +79,14 @@ def manager_problems(view: View, managers: Managers) -> Iterator[Finding]:
             yield found(problem)
 
 
-def _lost_quorum(view: View, managers: Managers) -> Problem:
+def _lost_quorum(view: View, managers: Managers, wall_ns: int) -> Problem:
     voters = [member for member in managers.members if member.voter]
     own, missing, quorum = view.name_of_node(managers.own_id), missing_names(view, managers), quorum_of(len(voters))
     if sum(member.is_reachable for member in voters) < quorum:
         title = "The managers have no quorum"
         cause = f"Manager {own} cannot reach {missing}, and {quorum} of the {len(voters)} managers are needed."
-        remedy = Remedy(
-            action=f"Bring {missing} back. If only {own} is cut off, use another manager. If the others are lost for "
-            f"good, recover the cluster on {own}.",
-            cli=f"only if they are lost for good, run 'swarm-cli recover --force-new-cluster' on {own}",
-        )
+        ended = locked_out(view, (member.node_id for member in voters), wall_ns)
+        remedy = quorum_remedy(view, managers.own_id, managers.missing, ended)
     else:
         title, cause = "No manager leads", f"Manager {own} reaches enough managers, but hears from no leader."
         remedy = Remedy(

@@ -60,7 +60,7 @@ def next_review(before: Review, view: View, managers: Managers, now_ns: int, wal
     of_cluster = before.of_cluster
     if view is not before.view or managers != before.managers:
         of_cluster = [
-            *manager_problems(view, managers),
+            *manager_problems(view, managers, wall_ns),
             *floating_problems(view),
             *folder_problems(view),
             *follow_problems(view),

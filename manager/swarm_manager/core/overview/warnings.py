@@ -22,7 +22,7 @@ WORDING = {
     "ca_rotation": ("The CA is still being replaced", "Bring back the nodes that are down, or remove them."),
     "certificate": (
         "The certificate of {name} was not renewed",
-        "Read the node's log. Once its certificate has ended, it must rejoin with a join token.",
+        "Read the node's log. Once its certificate has ended, it must rejoin.",
     ),
     "machine_copied": ("A copy of {name} has booted", "Switch the copy off, or have it leave the cluster."),
     "clock": ("The clock of {name} is off", "Check the time synchronization (chrony, systemd-timesyncd)."),
@@ -40,7 +40,7 @@ WORDING = {
         "Accept the change if you made it, or give the node a host name of its own.",
     ),
     "manager_dead": ("A dead manager cannot be removed", "Bring it back, or promote another node."),
-    "manager_stopped": ("The manager of {name} does not run", "Remove the cause on that machine."),
+    "manager_stopped": ("The manager of {name} does not run", "Remove the cause; the node keeps trying to start it."),
     "manager_unreachable": (
         "Manager {name} is unreachable",
         "Bring it back, or replace it: promote another node, then demote this one.",
