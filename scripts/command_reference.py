@@ -8,8 +8,13 @@ commands, which `--write` brings up to date.
 import argparse
 import html
 import re
+import sys
 from collections.abc import Iterable
 from pathlib import Path
+
+if __name__ == "__main__" and {"-h", "--help"} & set(sys.argv):  # a new clone lacks the packages below
+    print(__doc__)
+    sys.exit()
 
 import click
 from swarm_cli.main import cli

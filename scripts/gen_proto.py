@@ -8,6 +8,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+if __name__ == "__main__" and {"-h", "--help"} & set(sys.argv):  # a new clone lacks the packages below
+    print(__doc__)
+    sys.exit()
+
 from grpc_tools import protoc
 
 ROOT = Path(__file__).resolve().parent.parent / "proto"

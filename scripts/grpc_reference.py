@@ -6,10 +6,15 @@ MkDocs loads this file as a hook and puts the same text into the gRPC page, so t
 
 import html
 import re
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+if __name__ == "__main__" and {"-h", "--help"} & set(sys.argv):  # a new clone lacks the packages below
+    print(__doc__)
+    sys.exit()
 
 from google.protobuf.descriptor_pb2 import (
     DescriptorProto,

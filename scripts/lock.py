@@ -4,7 +4,7 @@
 requirements.lock is what a release installs: `pip install --require-hashes -r requirements.lock` installs exactly that.
 requirements-dev.lock adds what checks and tests need. `scripts/setup` installs what they say, so a new release of a
 package changes nothing before someone runs this. `--check` needs no network: it tells whether the locks have every
-dependency of pyproject.toml in a version that it allows.
+dependency of pyproject.toml in a version that it allows. `--keep` keeps the locked versions that still fit.
 """
 
 import argparse
@@ -14,6 +14,10 @@ import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
+
+if __name__ == "__main__" and {"-h", "--help"} & set(sys.argv):  # a new clone lacks the packages below
+    print(__doc__)
+    sys.exit()
 
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name

@@ -3,22 +3,6 @@
   scripts/soak network                                   every fault, again and again for 16 minutes
   scripts/soak network --seed 7 --engine 28              another order and other victims, on Docker 28
   scripts/soak network --faults kill,power --seconds 60  only these
-  scripts/soak arm64                                     the package for arm64, under emulation
-  scripts/soak containerd                                the end-to-end tests, with that image store on all hosts
-  scripts/soak distance                                  a cluster across providers, and the delay at which it stops
-  scripts/soak firewalls                                 nodes with ufw and firewalld
-  scripts/soak fleet                                     forty nodes with real engines
-  scripts/soak hour                                      examples/shop at a fast pace, and nothing may grow
-  scripts/soak install                                   package, wheel and image on fresh machines with systemd
-  scripts/soak kernels                                   the networks on the kernels of Debian 12 and 13
-  scripts/soak python 3.14                               the tests without an engine, on another Python
-  scripts/soak slow                                      the end-to-end tests that scripts/test leaves out
-  scripts/soak ssh                                       cluster up through a jump host, cut links and Ctrl-C
-  scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
-  scripts/soak systemd                                   the shop on Debian 13, through reboots and upgrades by apt
-  scripts/soak traefik                                   seeded labels and requests, against a real Traefik
-  scripts/soak upgrade                                   from the previous release and back, under load
-  scripts/soak week                                      releases, commands and faults in examples/shop
 
 The bounds are for a machine that has no other work. Exit code 0: all were kept.  1: not.  Needs root.
 """
