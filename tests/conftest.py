@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import math
 import os
 import signal
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 
 import pytest
@@ -20,19 +22,14 @@ from xdist.scheduler import LoadFileScheduling
 
 from testbed.stable import ONLY_STABLE
 from tests import seeds
+from tests.suite import durations
 
 FOLDER_MARKS = ("integration", "e2e")
+REST_MARKS = (*FOLDER_MARKS, "rest")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
 LONG_TIMEOUT_S = 600  # it only ends a hang: some compute for 20 s, and a busy machine takes many times that
 #: The files of each share a cluster.
 SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/", "tests/e2e/docker_api/")
-#: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
-LONGEST_FILES = (
-    "test_backup_manual", "test_over_ssh", "test_engine_versions", "test_certificates", "test_leader_dies_inside",
-    "test_shop", "test_upgrade", "test_released_state", "test_faults", "test_into_containers", "test_main_job",
-    "test_membership", "test_network_faults", "test_tutorial", "test_released_behaviour", "test_updates_and_jobs",
-    "test_logs", "test_secrets", "test_disaster", "test_moving", "test_trace", "test_network_modes",
-)  # fmt: skip
 
 # Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.
 os.environ.setdefault("GOGC", "400")
@@ -78,16 +75,32 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before xdist reports the order
 def pytest_collection_finish(session: pytest.Session) -> None:
-    session.items.sort(key=_rank)
+    """Start the longest files first, so that no process is still at one when the others have finished.
+
+    A file without a measured time comes before those with one. The end-to-end files come after all others, because
+    their hosts stay up until their process ends.
+    """
+    files_of_rest = {_file(item.nodeid) for item in session.items if any(map(item.get_closest_marker, REST_MARKS))}
+    measured = {file: seconds for file, seconds in durations.read().items() if file in files_of_rest}
+    seconds: defaultdict[str, float] = defaultdict(float)
+    for file in {_file(item.nodeid) for item in session.items}:
+        seconds[_unit(file)] += measured.get(file, math.inf)
+
+    def rank(item: pytest.Item) -> tuple[bool, float, str, bool]:
+        folder = _sharing_folder(item.nodeid) or ""
+        breaks_shared_cluster = bool(folder) and "faults" in item.path.stem
+        return bool(item.get_closest_marker("e2e")), -seconds[_unit(item.nodeid)], folder, breaks_shared_cluster
+
+    session.items.sort(key=rank)
 
 
-def _rank(item: pytest.Item) -> tuple[int, ...]:
-    name = item.path.stem
-    if not item.get_closest_marker("e2e"):
-        return 0, 0
-    if folder := _sharing_folder(item.nodeid):
-        return 1, SHARING_FOLDERS.index(folder), "faults" in name
-    return 2, LONGEST_FILES.index(name) if name in LONGEST_FILES else len(LONGEST_FILES)
+def _file(nodeid: str) -> str:
+    return nodeid.partition("::")[0]
+
+
+def _unit(nodeid: str) -> str:
+    """Return the file or folder whose tests run in one process."""
+    return _sharing_folder(nodeid) or _file(nodeid)
 
 
 def _sharing_folder(nodeid: str) -> str | None:
@@ -96,7 +109,7 @@ def _sharing_folder(nodeid: str) -> str | None:
 
 class _SharingFolderAsOneFile(LoadFileScheduling):
     def _split_scope(self, nodeid: str) -> str:
-        return _sharing_folder(nodeid) or super()._split_scope(nodeid)
+        return _unit(nodeid)
 
 
 @pytest.hookimpl(optionalhook=True)

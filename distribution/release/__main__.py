@@ -16,9 +16,9 @@ from testbed.images.catalogue import cache_folder
 from testbed.layout import CHECKOUT
 
 _DESCRIPTION = """\
-Builds the packages and the manual, and runs the short form of each soak. When all have passed, it fills dist/release
-and tags the commit in this clone. It needs root, and about two hours on two cores. After an interruption, the same
-command continues. See docs/internals/testing.md#making-a-release.
+Builds the packages and the manual, and runs the tests marked `soak` and the short form of each soak. When all have
+passed, it fills dist/release and tags the commit in this clone. It needs root, and three to four hours on two cores.
+After an interruption, the same command continues. See docs/internals/testing.md#making-a-release.
 """
 
 

@@ -4,8 +4,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-#: Reasons of skips that leave no gap: the same test runs on another kind of installation.
-_COVERED_ELSEWHERE = ("for other forms", "for machines with wireguard-go")
+#: Reasons of skips that leave no gap: the test is for another kind of installation, database or engine.
+_COVERED_ELSEWHERE = (
+    "for other forms",
+    "for machines with wireguard-go",
+    "MySQL has no versioned tables",
+    "newer engines need --dns, as in test_plain_containers_join_an_attachable_network",
+)
 
 
 @dataclass

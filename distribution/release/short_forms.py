@@ -4,10 +4,6 @@ Together they have to fit into about two hours on two cores. Seeds are fixed, so
 the first.
 """
 
-import shlex
-import sys
-
-_WHOLE_FILE = f"{shlex.quote(sys.executable)} -m pytest -v"  # a test marked `soak` may build on the ones before it
 _DATA_MODES = ("releases", "backups", "containers", "plain", "stacks", "replicas", "budgets")
 
 WITHOUT_PYTEST = ("data", "network", "traefik")
@@ -23,13 +19,10 @@ ALONE = {
 SIDE_BY_SIDE = {
     "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
     "upgrade": "scripts/soak upgrade",
-    "slow fresh_client": f"{_WHOLE_FILE} tests/e2e/fresh_client",
     "ssh": "scripts/soak ssh -k upgrade_of_five",
     "week": "SOAK_SEED=1 scripts/soak week",
     "disaster": "SOAK_SEED=1 scripts/soak disaster",
     "applications": "SOAK_SEED=1 SOAK_APPLICATIONS=blog SOAK_DAYS=fresh_clone,drain scripts/soak applications",
-    "slow install": f"{_WHOLE_FILE} tests/e2e/test_install.py",
-    "slow upgrade": f"{_WHOLE_FILE} tests/e2e/test_upgrade.py",
     "machines": "SOAK_SEED=1 scripts/soak machines -k named",
     "hour": "SOAK_MINUTES=0 SOAK_ROUNDS=2 scripts/soak hour -k no_order_is_lost",
     "install": "scripts/soak install -k 'trixie-28-package and (new_user or encrypts) or arm64'",

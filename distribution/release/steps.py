@@ -7,11 +7,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from distribution.release import short_forms
+from distribution.release import marked_tests, short_forms
+from testbed.layout import CHECKOUT
 
 ARCHITECTURES = ("amd64", "arm64")
 #: Left over in a shell, variables that begin like these would change what the tests prove.
-_NOT_INHERITED = ("PYTEST_ADDOPTS", "SOAK_", "FUZZ_", "TESTBED_ENGINE", "TESTBED_STORE", "RAFTSWARM_KEEP")
+CHANGING_TESTS = ("SOAK_", "FUZZ_", "TESTBED_ENGINE", "TESTBED_STORE")
+_NOT_INHERITED = (*CHANGING_TESTS, "PYTEST_ADDOPTS", "RAFTSWARM_KEEP")
 
 
 @dataclass(frozen=True)
@@ -57,10 +59,10 @@ def preparations() -> Iterator[Step]:
 
 
 def soaks() -> Iterator[Step]:
-    """Yield the short form of each soak."""
+    """Yield the short form of each soak, and the steps for all tests marked `soak`."""
     for name, line in short_forms.ALONE.items():
         yield _soak(name, line, shares_machine=False)
-    for name, line in short_forms.SIDE_BY_SIDE.items():
+    for name, line in (marked_tests.lines(CHECKOUT) | short_forms.SIDE_BY_SIDE).items():
         yield _soak(name, line, shares_machine=True)
 
 

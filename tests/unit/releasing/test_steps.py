@@ -33,3 +33,7 @@ def test_each_path_of_a_step_exists():
 @pytest.mark.parametrize("name", ["upgrade", "slow upgrade"])
 def test_the_upgrade_from_the_last_release_runs_whole(name):
     assert "-k" not in SOAKS[name]
+
+
+def test_the_end_to_end_file_of_a_marked_test_runs_whole():
+    assert SOAKS["slow upgrade"][-3:] == ("pytest", "-v", "tests/e2e/test_upgrade.py")

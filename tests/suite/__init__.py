@@ -1,0 +1,1 @@
+"""How `scripts/test rest` orders its files, records their results, and resumes."""
