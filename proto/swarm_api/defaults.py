@@ -13,6 +13,8 @@ RUN_DIR = "/run/raftswarm"
 SYSTEMD_UNIT = "raftswarm.service"
 CONFIG_FILE = "/etc/raftswarm/raftswarm.toml"
 
+ELECTION_TIMEOUT_S = 0.58  # the default, and the least that can be set
+MAX_ELECTION_TIMEOUT_S = 30.0
 HEARTBEAT_PERIOD_S = 1.0
 NODE_DOWN_AFTER_S = 3.0  # a frozen node has 2 s to come back without losing a task
 LOAD_PERIOD_S = 5  # between two readings of a node's load

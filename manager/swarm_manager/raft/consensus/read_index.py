@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from swarm_manager.raft.codec import Message
+from swarm_manager.raft.config import request_timeout_of
 from swarm_manager.raft.consensus.context import RaftContext
 from swarm_manager.raft.errors import NotLeader
 from swarm_manager.raft.futures import fail, resolve
@@ -159,7 +160,8 @@ class ReadIndex:
             if future.exception() is None:
                 answer(future.result())
 
-        self.submit(self._raft.now() + RESEND_S).add_done_callback(done)
+        deadline = self._raft.now() + request_timeout_of(self._raft.config.election_min_s)
+        self.submit(deadline).add_done_callback(done)
 
     def _note_answer(self, number: int, index: int) -> None:
         if number in self._questions:

@@ -25,6 +25,7 @@ NotCommitted and its subclasses: definite, nothing happened; OutcomeUnknown: ret
 """
 
 import logging
+import math
 import os
 import queue
 import random
@@ -38,8 +39,9 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from swarm_manager.raft.codec import Entry
-from swarm_manager.raft.config import Member, Membership, RaftConfig, check_member
+from swarm_manager.raft.config import Member, Membership, RaftConfig, check_member, slack_of
 from swarm_manager.raft.consensus.core import RaftCore, no_node
+from swarm_manager.raft.consensus.follower_lag import FollowerLag
 from swarm_manager.raft.errors import InvalidConfig, NotLeader
 from swarm_manager.raft.machine import StateMachine
 from swarm_manager.raft.network.poller import Poller
@@ -51,6 +53,8 @@ _log = logging.getLogger(__name__)
 EXIT_BROKEN = 70
 SWITCH_INTERVAL_S = 0.001
 STATUS_AGE_S = 0.25
+# A stalled leader must let its nodes go before its successor misses them: that is an election and three seconds later.
+STALLED_AFTER_S = 2.0
 # Between the pieces of a snapshot that is being written, about as long as one piece takes.  At each system call the
 # Raft thread waits for a thread that computes; with these pauses there is none for half of the time.
 SNAPSHOT_YIELD_S = 0.001
@@ -82,6 +86,14 @@ class RaftStatus(NamedTuple):
     journal_error: str  # why the journal cannot be written; empty while it can
     snapshot_error: str  # why the log cannot be compacted; empty while it can
     longest_tick_s: float  # since the start, without the time spent waiting
+    linked_s: Mapping[str, float]  # for how long each of the connected members has had its link
+    behind_s: Mapping[str, float]  # as leader: the members that do not follow, and for how long
+    stalled_s: float = 0.0  # the age of the last tick, if that is too long ago; else 0
+
+    @property
+    def leads_alone(self) -> bool:
+        """Whether this member leads as the only voter, so that no other can have replaced it."""
+        return self.is_leader and self.voters == {self.node_id}
 
 
 class Replica:
@@ -116,7 +128,12 @@ class Replica:
         self._waited_s = 0.0
         self._longest_tick_s = 0.0
         self._job_problem = ""
-        self._links = TlsLinks(identity, self._poller, time.monotonic, listen=config.listen, seeds=config.seeds)
+        slack_s = slack_of(config.election_min_s)
+        self._stalled_after_s = STALLED_AFTER_S + slack_s
+        self._ticked_at = math.inf  # while the thread does not run
+        self._links = TlsLinks(
+            identity, self._poller, time.monotonic, listen=config.listen, seeds=config.seeds, slack_s=slack_s
+        )
         try:
             self._core = RaftCore(
                 config,
@@ -136,6 +153,7 @@ class Replica:
             disk.close()
             self._poller.close()
             raise
+        self._follower_lag = FollowerLag(self._core)
         self._status_key: tuple[object, ...] = ()
         self._status_until = 0.0
         self._status = self._read_status()
@@ -163,6 +181,10 @@ class Replica:
         """Seek and accept the leadership no more, before `stop`.  The member still votes, and a leader still leads."""
         self._core.retire()
 
+    def stand_back(self, *, stands_back: bool) -> None:
+        """Lead only if no other member can, or compete for the leadership again.  A leader still leads."""
+        self._core.stand_back(stands_back=stands_back)
+
     def stop(self) -> None:
         """Stop taking part; pending requests fail with NotLeader or OutcomeUnknown.  Idempotent."""
         if self._stopping.is_set():
@@ -181,13 +203,15 @@ class Replica:
         try:
             while not self._stopping.is_set():
                 self._waited_s = 0.0
-                began = time.monotonic()
+                began = self._ticked_at = time.monotonic()
                 self._core.step()
                 self._longest_tick_s = max(self._longest_tick_s, time.monotonic() - began - self._waited_s)
                 self._note_status()
         except BaseException as error:  # noqa: BLE001 - it ends the process, unless a test handles it
             _log.critical("the Raft thread failed", exc_info=True)
             self._on_broken(error)
+        finally:
+            self._ticked_at = math.inf
 
     def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
@@ -272,8 +296,17 @@ class Replica:
     # ----------------------------------------------------------------------------------------- status
 
     def status(self) -> RaftStatus:
-        """The status as of the last tick."""
-        return self._status
+        """The status as of the last tick.
+
+        While a tick hangs, as it does when the disk stalls, the others may have elected a leader.  So this member then
+        knows of none, unless it is the only voter.
+        """
+        age_s, status = time.monotonic() - self._ticked_at, self._status
+        if age_s < self._stalled_after_s:
+            return status
+        if status.leads_alone:
+            return status._replace(stalled_s=age_s)
+        return status._replace(stalled_s=age_s, is_leader=False, leader_id="", behind_s={})
 
     def on_leadership(self, callback: Callable[[bool, int], None]) -> None:
         """Call back (may act as leader, term) on the Raft thread at every change; register before `start`."""
@@ -289,7 +322,8 @@ class Replica:
             self._job_problem,
         )
         status, indexes = self._status, (core.commit_index, core.applied_index, core.journal.last_index)
-        if key != self._status_key or now >= self._status_until:
+        may_catch_up = not status.connected.isdisjoint(status.behind_s)  # which any tick's messages may show
+        if key != self._status_key or now >= self._status_until or may_catch_up:
             self._status_key, self._status_until = key, now + STATUS_AGE_S
             self._status = self._read_status()
         elif indexes != (status.commit_index, status.applied_index, status.last_index):
@@ -303,6 +337,7 @@ class Replica:
     def _read_status(self) -> RaftStatus:
         core = self._core
         membership = core.journal.membership
+        others = frozenset(membership.members) - {core.node_id}
         silence_s = 0.0 if core.is_leader else core.now() - core.pre_vote.heard_at
         return RaftStatus(
             node_id=core.node_id,
@@ -326,6 +361,8 @@ class Replica:
             journal_error=core.journal.problem,
             snapshot_error=core.snapshots.last_error or self._job_problem,
             longest_tick_s=self._longest_tick_s,
+            linked_s={peer: core.now() - core.linked_at(peer) for peer in core.transport.connected},
+            behind_s=self._follower_lag.measure(others) if core.is_leader else {},
         )
 
 

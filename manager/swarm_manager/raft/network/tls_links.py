@@ -66,8 +66,13 @@ class TlsLinks:
         listen: str,
         seeds: Sequence[str] = (),
         wall_clock: Callable[[], float] = time.time,
+        slack_s: float = 0.0,
     ) -> None:
-        """`clock` must be monotonic; `wall_clock` (Unix time) decides whether a certificate has expired."""
+        """`clock` must be monotonic; `wall_clock` (Unix time) decides whether a certificate has expired.
+
+        A link may be silent for `slack_s` longer than `DEAD_S`: a member sends no ping while it waits for its disk.
+        """
+        self._dead_s = DEAD_S + slack_s
         self._identity = identity
         self._poller = poller
         self._now = clock
@@ -169,7 +174,7 @@ class TlsLinks:
         for link in [link for link, until in self._retiring.items() if until <= now]:
             link.close("it was replaced")
         for link in [*self._anonymous, *self._dialling.values()]:
-            if now - link.began_at > DEAD_S:
+            if now - link.began_at > self._dead_s:
                 link.close("the handshake took too long")
         if self._renewed[0] != self._identity.generation:
             self._renewed = (self._identity.generation, now)
@@ -182,7 +187,7 @@ class TlsLinks:
 
     def _check_link(self, link: TlsLink, now: float) -> None:
         link.tick(now)
-        if now - link.received_at > DEAD_S:
+        if now - link.received_at > self._dead_s:
             link.close("silent")
         elif self._wall_clock() > link.ends_at:
             link.close("the peer's certificate has expired")
