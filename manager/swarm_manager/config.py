@@ -7,6 +7,7 @@ from typing import Any
 
 from swarm_api.addresses import AddressError, is_ip, raft_address, split_address
 from swarm_api.daemon_settings import DaemonSettings, SettingsError, load_settings
+from swarm_api.defaults import ELECTION_TIMEOUT_S, MAX_ELECTION_TIMEOUT_S
 from swarm_api.metrics.endpoint import Endpoint, EndpointError, endpoint_at
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.syntax.quantities import parse_duration_ns
@@ -23,6 +24,7 @@ class Settings(DaemonSettings):
     audit_export: str = ""  # a file, or `syslog`; empty: the audit log is only in the cluster's state
     acme_dns_hook: str = ""  # the program that sets DNS records for wildcard certificates; empty: none
     acme_dns_wait: str = "60s"  # for such a record to reach all name servers
+    election_timeout: str = "580ms"  # of a leader's silence, before this manager asks for an election
 
     def __post_init__(self) -> None:
         if self.acme_dns_hook and not Path(self.acme_dns_hook).is_absolute():
@@ -31,6 +33,16 @@ class Settings(DaemonSettings):
             parse_duration_ns(self.acme_dns_wait)
         except ValueError as error:
             raise SettingsError(f"acme_dns_wait: {error}") from error
+        if not ELECTION_TIMEOUT_S <= self.election_timeout_s <= MAX_ELECTION_TIMEOUT_S:
+            raise SettingsError(f"election_timeout must be between 580ms and 30s, not {self.election_timeout!r}")
+
+    @property
+    def election_timeout_s(self) -> float:
+        """The election timeout in seconds."""
+        try:
+            return parse_duration_ns(self.election_timeout) / 1e9
+        except ValueError as error:
+            raise SettingsError(f"election_timeout: {error}") from error
 
     @property
     def key_dir(self) -> Path:

@@ -10,6 +10,7 @@
     listen_address = "0.0.0.0:2377"
     metrics_address = ""                # HOST:PORT where Prometheus reads the manager's metrics; empty: nowhere
     audit_export = ""                   # a file, or "syslog", to copy the audit log to; empty: none
+    election_timeout = "580ms"          # longer for slow disks: see docs/operate/managers.md
     acme_dns_hook = ""                  # this and the following: see docs/use/route-certificates.md
     acme_dns_wait = "60s"
     [worker]                            # of swarm-worker alone

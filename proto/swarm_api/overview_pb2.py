@@ -29,7 +29,7 @@ from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/overview.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/control.proto\x1a\x17swarm_api/objects.proto\x1a\x15swarm_api/types.proto\"\x16\n\x14WatchOverviewRequest\"\xcc\x02\n\x0eOverviewChange\x12\r\n\x05reset\x18\x01 \x01(\x08\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12 \n\x05nodes\x18\x03 \x03(\x0b\x32\x11.swarm.v1.NodeRow\x12&\n\x08services\x18\x04 \x03(\x0b\x32\x14.swarm.v1.ServiceRow\x12 \n\x05tasks\x18\x05 \x03(\x0b\x32\x11.swarm.v1.TaskRow\x12\x0f\n\x07removed\x18\x06 \x03(\t\x12%\n\x07\x63luster\x18\x07 \x01(\x0b\x32\x14.swarm.v1.ClusterRow\x12$\n\x08problems\x18\x08 \x01(\x0b\x32\x12.swarm.v1.Problems\x12&\n\tabilities\x18\t \x01(\x0b\x32\x13.swarm.v1.Abilities\x12+\n\rchanged_kinds\x18\n \x03(\x0e\x32\x14.swarm.v1.ObjectKind\"P\n\tJudgement\x12$\n\x08severity\x18\x01 \x01(\x0e\x32\x12.swarm.v1.Severity\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"p\n\nClusterRow\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nmanager_id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12/\n\x0bstale_since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x9d\x02\n\x07NodeRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x04role\x18\x04 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x0e\n\x06leader\x18\x05 \x01(\x08\x12\"\n\x05state\x18\x06 \x01(\x0e\x32\x13.swarm.v1.NodeState\x12\x30\n\x0c\x61vailability\x18\x07 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x0f\n\x07\x61\x64\x64ress\x18\x08 \x01(\t\x12&\n\tresources\x18\t \x01(\x0b\x32\x13.swarm.v1.Resources\x12\x0f\n\x07web_url\x18\n \x01(\t\"\xa6\x02\n\nServiceRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12\r\n\x05stack\x18\x04 \x01(\t\x12\r\n\x05image\x18\x05 \x01(\t\x12\x0c\n\x04mode\x18\x06 \x01(\t\x12\x0b\n\x03job\x18\x07 \x01(\x08\x12+\n\x08progress\x18\x08 \x01(\x0b\x32\x19.swarm.v1.ServiceProgress\x12&\n\x06update\x18\t \x01(\x0b\x32\x16.swarm.v1.UpdateStatus\x12#\n\x05ports\x18\n \x03(\x0b\x32\x14.swarm.v1.PortConfig\x12\x0f\n\x07version\x18\x0b \x01(\x04\x12\x12\n\tautoscale\x18\xce\t \x01(\t\"\xbf\x01\n\x07TaskRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12\x12\n\nservice_id\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\"\n\x05state\x18\x06 \x01(\x0e\x32\x13.swarm.v1.TaskState\x12)\n\x05since\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"A\n\x08Problems\x12#\n\x08problems\x18\x01 \x03(\x0b\x32\x11.swarm.v1.Problem\x12\x10\n\x08left_out\x18\x02 \x01(\r\"\xaa\x06\n\x07Problem\x12$\n\x08severity\x18\x01 \x01(\x0e\x32\x12.swarm.v1.Severity\x12\r\n\x05title\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12 \n\x06remedy\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\x05since\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07node_id\x18\x06 \x01(\t\x12\x12\n\nservice_id\x18\x07 \x01(\t\x12\x13\n\x0blog_task_id\x18\x08 \x01(\t\x12\x0c\n\x04kind\x18\t \x01(\t\x12\n\n\x02id\x18\n \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x14 \x01(\t\x12\x15\n\rdown_services\x18\x15 \x03(\t\x12\x34\n\ndown_sites\x18\x16 \x03(\x0b\x32 .swarm.v1.Problem.DownSitesEntry\x12>\n\x0f\x64\x65pendent_sites\x18\x17 \x03(\x0b\x32%.swarm.v1.Problem.DependentSitesEntry\x12;\n\rearlier_sites\x18\xf5\x08 \x03(\x0b\x32#.swarm.v1.Problem.EarlierSitesEntry\x12;\n\rserving_sites\x18\xf6\x08 \x03(\x0b\x32#.swarm.v1.Problem.ServingSitesEntry\x12\x19\n\x10\x62locked_services\x18\xf7\x08 \x03(\t\x12!\n\x07repairs\x18\x0b \x03(\x0b\x32\x10.swarm.v1.Repair\x12\x0f\n\x06impact\x18\xf4\x08 \x01(\t\x1a\x30\n\x0e\x44ownSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13\x44\x65pendentSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11\x45\x61rlierSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11ServingSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xcb\x05\n\x06Repair\x12\'\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x17.swarm.v1.Repair.Action\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\r\n\x05owner\x18\x04 \x01(\t\x12\x1b\n\x0eis_last_resort\x18\x05 \x01(\x08H\x00\x88\x01\x01\"\xb7\x04\n\x06\x41\x63tion\x12\x0f\n\x0b\x41\x43TION_NONE\x10\x00\x12\x17\n\x13\x41\x43TION_RESTORE_NODE\x10\x01\x12\x19\n\x15\x41\x43TION_RESTORE_VOLUME\x10\x02\x12\x12\n\x0e\x41\x43TION_BACK_UP\x10\x03\x12\x16\n\x12\x41\x43TION_TEST_BACKUP\x10\x04\x12\x19\n\x15\x41\x43TION_REVIEW_BACKUPS\x10\x05\x12\x1a\n\x16\x41\x43TION_ROLL_BACK_STACK\x10\x06\x12\x1c\n\x18\x41\x43TION_ROLL_BACK_SERVICE\x10\x07\x12\x18\n\x14\x41\x43TION_RESUME_UPDATE\x10\x08\x12\x14\n\x10\x41\x43TION_RUN_AGAIN\x10\t\x12\x15\n\x11\x41\x43TION_EDIT_STACK\x10\n\x12\x1c\n\x18\x41\x43TION_RENEW_CERTIFICATE\x10\x0b\x12\x18\n\x14\x41\x43TION_ACTIVATE_NODE\x10\x0c\x12\x16\n\x12\x41\x43TION_REMOVE_NODE\x10\r\x12\x15\n\x11\x41\x43TION_CHECK_NODE\x10\x0e\x12\x15\n\x11\x41\x43TION_FREE_SPACE\x10\x0f\x12\x17\n\x13\x41\x43TION_CHANGE_NODES\x10\x10\x12\x16\n\x12\x41\x43TION_SET_SECRETS\x10\x11\x12\x1d\n\x19\x41\x43TION_SET_BACKUP_TARGETS\x10\x12\x12\x1d\n\x19\x41\x43TION_SET_ALERT_CHANNELS\x10\x13\x12\x1e\n\x1a\x41\x43TION_SET_REGISTRY_LOGINS\x10\x14\x12\x13\n\x0f\x41\x43TION_SET_ACME\x10\x15\x42\x11\n\x0f_is_last_resort\"\x89\x01\n\tAbilities\x12\x0c\n\x04user\x18\x01 \x01(\t\x12+\n\x04rpcs\x18\x02 \x03(\x0b\x32\x1d.swarm.v1.Abilities.RpcsEntry\x1a\x41\n\tRpcsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.swarm.v1.Namespaces:\x02\x38\x01\"-\n\nNamespaces\x12\r\n\x05names\x18\x01 \x03(\t\x12\x10\n\x08patterns\x18\x02 \x03(\t*k\n\x08Severity\x12\x11\n\rSEVERITY_NONE\x10\x00\x12\x0f\n\x0bSEVERITY_OK\x10\x01\x12\x11\n\rSEVERITY_BUSY\x10\x02\x12\x14\n\x10SEVERITY_WARNING\x10\x03\x12\x12\n\x0eSEVERITY_ERROR\x10\x04\x32|\n\x08Overview\x12p\n\rWatchOverview\x12\x1e.swarm.v1.WatchOverviewRequest\x1a\x18.swarm.v1.OverviewChange\"#\xa2\xbb\x18\x0cuser,manager\xb2\xbb\x18\x0bget cluster\x90\xbd\x18\x01\x30\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/overview.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/control.proto\x1a\x17swarm_api/objects.proto\x1a\x15swarm_api/types.proto\"\x16\n\x14WatchOverviewRequest\"\xcc\x02\n\x0eOverviewChange\x12\r\n\x05reset\x18\x01 \x01(\x08\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12 \n\x05nodes\x18\x03 \x03(\x0b\x32\x11.swarm.v1.NodeRow\x12&\n\x08services\x18\x04 \x03(\x0b\x32\x14.swarm.v1.ServiceRow\x12 \n\x05tasks\x18\x05 \x03(\x0b\x32\x11.swarm.v1.TaskRow\x12\x0f\n\x07removed\x18\x06 \x03(\t\x12%\n\x07\x63luster\x18\x07 \x01(\x0b\x32\x14.swarm.v1.ClusterRow\x12$\n\x08problems\x18\x08 \x01(\x0b\x32\x12.swarm.v1.Problems\x12&\n\tabilities\x18\t \x01(\x0b\x32\x13.swarm.v1.Abilities\x12+\n\rchanged_kinds\x18\n \x03(\x0e\x32\x14.swarm.v1.ObjectKind\"P\n\tJudgement\x12$\n\x08severity\x18\x01 \x01(\x0e\x32\x12.swarm.v1.Severity\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\x94\x01\n\nClusterRow\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nmanager_id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12/\n\x0bstale_since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\"\n\x07notices\x18\x05 \x03(\x0b\x32\x11.swarm.v1.Problem\"\x9d\x02\n\x07NodeRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x04role\x18\x04 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x0e\n\x06leader\x18\x05 \x01(\x08\x12\"\n\x05state\x18\x06 \x01(\x0e\x32\x13.swarm.v1.NodeState\x12\x30\n\x0c\x61vailability\x18\x07 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x0f\n\x07\x61\x64\x64ress\x18\x08 \x01(\t\x12&\n\tresources\x18\t \x01(\x0b\x32\x13.swarm.v1.Resources\x12\x0f\n\x07web_url\x18\n \x01(\t\"\xa6\x02\n\nServiceRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12\r\n\x05stack\x18\x04 \x01(\t\x12\r\n\x05image\x18\x05 \x01(\t\x12\x0c\n\x04mode\x18\x06 \x01(\t\x12\x0b\n\x03job\x18\x07 \x01(\x08\x12+\n\x08progress\x18\x08 \x01(\x0b\x32\x19.swarm.v1.ServiceProgress\x12&\n\x06update\x18\t \x01(\x0b\x32\x16.swarm.v1.UpdateStatus\x12#\n\x05ports\x18\n \x03(\x0b\x32\x14.swarm.v1.PortConfig\x12\x0f\n\x07version\x18\x0b \x01(\x04\x12\x12\n\tautoscale\x18\xce\t \x01(\t\"\xbf\x01\n\x07TaskRow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\tjudgement\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12\x12\n\nservice_id\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\"\n\x05state\x18\x06 \x01(\x0e\x32\x13.swarm.v1.TaskState\x12)\n\x05since\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"A\n\x08Problems\x12#\n\x08problems\x18\x01 \x03(\x0b\x32\x11.swarm.v1.Problem\x12\x10\n\x08left_out\x18\x02 \x01(\r\"\xaa\x06\n\x07Problem\x12$\n\x08severity\x18\x01 \x01(\x0e\x32\x12.swarm.v1.Severity\x12\r\n\x05title\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12 \n\x06remedy\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\x05since\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07node_id\x18\x06 \x01(\t\x12\x12\n\nservice_id\x18\x07 \x01(\t\x12\x13\n\x0blog_task_id\x18\x08 \x01(\t\x12\x0c\n\x04kind\x18\t \x01(\t\x12\n\n\x02id\x18\n \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x14 \x01(\t\x12\x15\n\rdown_services\x18\x15 \x03(\t\x12\x34\n\ndown_sites\x18\x16 \x03(\x0b\x32 .swarm.v1.Problem.DownSitesEntry\x12>\n\x0f\x64\x65pendent_sites\x18\x17 \x03(\x0b\x32%.swarm.v1.Problem.DependentSitesEntry\x12;\n\rearlier_sites\x18\xf5\x08 \x03(\x0b\x32#.swarm.v1.Problem.EarlierSitesEntry\x12;\n\rserving_sites\x18\xf6\x08 \x03(\x0b\x32#.swarm.v1.Problem.ServingSitesEntry\x12\x19\n\x10\x62locked_services\x18\xf7\x08 \x03(\t\x12!\n\x07repairs\x18\x0b \x03(\x0b\x32\x10.swarm.v1.Repair\x12\x0f\n\x06impact\x18\xf4\x08 \x01(\t\x1a\x30\n\x0e\x44ownSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13\x44\x65pendentSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11\x45\x61rlierSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11ServingSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xcb\x05\n\x06Repair\x12\'\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x17.swarm.v1.Repair.Action\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\r\n\x05owner\x18\x04 \x01(\t\x12\x1b\n\x0eis_last_resort\x18\x05 \x01(\x08H\x00\x88\x01\x01\"\xb7\x04\n\x06\x41\x63tion\x12\x0f\n\x0b\x41\x43TION_NONE\x10\x00\x12\x17\n\x13\x41\x43TION_RESTORE_NODE\x10\x01\x12\x19\n\x15\x41\x43TION_RESTORE_VOLUME\x10\x02\x12\x12\n\x0e\x41\x43TION_BACK_UP\x10\x03\x12\x16\n\x12\x41\x43TION_TEST_BACKUP\x10\x04\x12\x19\n\x15\x41\x43TION_REVIEW_BACKUPS\x10\x05\x12\x1a\n\x16\x41\x43TION_ROLL_BACK_STACK\x10\x06\x12\x1c\n\x18\x41\x43TION_ROLL_BACK_SERVICE\x10\x07\x12\x18\n\x14\x41\x43TION_RESUME_UPDATE\x10\x08\x12\x14\n\x10\x41\x43TION_RUN_AGAIN\x10\t\x12\x15\n\x11\x41\x43TION_EDIT_STACK\x10\n\x12\x1c\n\x18\x41\x43TION_RENEW_CERTIFICATE\x10\x0b\x12\x18\n\x14\x41\x43TION_ACTIVATE_NODE\x10\x0c\x12\x16\n\x12\x41\x43TION_REMOVE_NODE\x10\r\x12\x15\n\x11\x41\x43TION_CHECK_NODE\x10\x0e\x12\x15\n\x11\x41\x43TION_FREE_SPACE\x10\x0f\x12\x17\n\x13\x41\x43TION_CHANGE_NODES\x10\x10\x12\x16\n\x12\x41\x43TION_SET_SECRETS\x10\x11\x12\x1d\n\x19\x41\x43TION_SET_BACKUP_TARGETS\x10\x12\x12\x1d\n\x19\x41\x43TION_SET_ALERT_CHANNELS\x10\x13\x12\x1e\n\x1a\x41\x43TION_SET_REGISTRY_LOGINS\x10\x14\x12\x13\n\x0f\x41\x43TION_SET_ACME\x10\x15\x42\x11\n\x0f_is_last_resort\"\x89\x01\n\tAbilities\x12\x0c\n\x04user\x18\x01 \x01(\t\x12+\n\x04rpcs\x18\x02 \x03(\x0b\x32\x1d.swarm.v1.Abilities.RpcsEntry\x1a\x41\n\tRpcsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.swarm.v1.Namespaces:\x02\x38\x01\"-\n\nNamespaces\x12\r\n\x05names\x18\x01 \x03(\t\x12\x10\n\x08patterns\x18\x02 \x03(\t*k\n\x08Severity\x12\x11\n\rSEVERITY_NONE\x10\x00\x12\x0f\n\x0bSEVERITY_OK\x10\x01\x12\x11\n\rSEVERITY_BUSY\x10\x02\x12\x14\n\x10SEVERITY_WARNING\x10\x03\x12\x12\n\x0eSEVERITY_ERROR\x10\x04\x32|\n\x08Overview\x12p\n\rWatchOverview\x12\x1e.swarm.v1.WatchOverviewRequest\x1a\x18.swarm.v1.OverviewChange\"#\xa2\xbb\x18\x0cuser,manager\xb2\xbb\x18\x0bget cluster\x90\xbd\x18\x01\x30\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,44 +49,44 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ABILITIES_RPCSENTRY']._serialized_options = b'8\001'
   _globals['_OVERVIEW'].methods_by_name['WatchOverview']._loaded_options = None
   _globals['_OVERVIEW'].methods_by_name['WatchOverview']._serialized_options = b'\242\273\030\014user,manager\262\273\030\013get cluster\220\275\030\001'
-  _globals['_SEVERITY']._serialized_start=3285
-  _globals['_SEVERITY']._serialized_end=3392
+  _globals['_SEVERITY']._serialized_start=3322
+  _globals['_SEVERITY']._serialized_end=3429
   _globals['_WATCHOVERVIEWREQUEST']._serialized_start=166
   _globals['_WATCHOVERVIEWREQUEST']._serialized_end=188
   _globals['_OVERVIEWCHANGE']._serialized_start=191
   _globals['_OVERVIEWCHANGE']._serialized_end=523
   _globals['_JUDGEMENT']._serialized_start=525
   _globals['_JUDGEMENT']._serialized_end=605
-  _globals['_CLUSTERROW']._serialized_start=607
-  _globals['_CLUSTERROW']._serialized_end=719
-  _globals['_NODEROW']._serialized_start=722
-  _globals['_NODEROW']._serialized_end=1007
-  _globals['_SERVICEROW']._serialized_start=1010
-  _globals['_SERVICEROW']._serialized_end=1304
-  _globals['_TASKROW']._serialized_start=1307
-  _globals['_TASKROW']._serialized_end=1498
-  _globals['_PROBLEMS']._serialized_start=1500
-  _globals['_PROBLEMS']._serialized_end=1565
-  _globals['_PROBLEM']._serialized_start=1568
-  _globals['_PROBLEM']._serialized_end=2378
-  _globals['_PROBLEM_DOWNSITESENTRY']._serialized_start=2169
-  _globals['_PROBLEM_DOWNSITESENTRY']._serialized_end=2217
-  _globals['_PROBLEM_DEPENDENTSITESENTRY']._serialized_start=2219
-  _globals['_PROBLEM_DEPENDENTSITESENTRY']._serialized_end=2272
-  _globals['_PROBLEM_EARLIERSITESENTRY']._serialized_start=2274
-  _globals['_PROBLEM_EARLIERSITESENTRY']._serialized_end=2325
-  _globals['_PROBLEM_SERVINGSITESENTRY']._serialized_start=2327
-  _globals['_PROBLEM_SERVINGSITESENTRY']._serialized_end=2378
-  _globals['_REPAIR']._serialized_start=2381
-  _globals['_REPAIR']._serialized_end=3096
-  _globals['_REPAIR_ACTION']._serialized_start=2510
-  _globals['_REPAIR_ACTION']._serialized_end=3077
-  _globals['_ABILITIES']._serialized_start=3099
-  _globals['_ABILITIES']._serialized_end=3236
-  _globals['_ABILITIES_RPCSENTRY']._serialized_start=3171
-  _globals['_ABILITIES_RPCSENTRY']._serialized_end=3236
-  _globals['_NAMESPACES']._serialized_start=3238
-  _globals['_NAMESPACES']._serialized_end=3283
-  _globals['_OVERVIEW']._serialized_start=3394
-  _globals['_OVERVIEW']._serialized_end=3518
+  _globals['_CLUSTERROW']._serialized_start=608
+  _globals['_CLUSTERROW']._serialized_end=756
+  _globals['_NODEROW']._serialized_start=759
+  _globals['_NODEROW']._serialized_end=1044
+  _globals['_SERVICEROW']._serialized_start=1047
+  _globals['_SERVICEROW']._serialized_end=1341
+  _globals['_TASKROW']._serialized_start=1344
+  _globals['_TASKROW']._serialized_end=1535
+  _globals['_PROBLEMS']._serialized_start=1537
+  _globals['_PROBLEMS']._serialized_end=1602
+  _globals['_PROBLEM']._serialized_start=1605
+  _globals['_PROBLEM']._serialized_end=2415
+  _globals['_PROBLEM_DOWNSITESENTRY']._serialized_start=2206
+  _globals['_PROBLEM_DOWNSITESENTRY']._serialized_end=2254
+  _globals['_PROBLEM_DEPENDENTSITESENTRY']._serialized_start=2256
+  _globals['_PROBLEM_DEPENDENTSITESENTRY']._serialized_end=2309
+  _globals['_PROBLEM_EARLIERSITESENTRY']._serialized_start=2311
+  _globals['_PROBLEM_EARLIERSITESENTRY']._serialized_end=2362
+  _globals['_PROBLEM_SERVINGSITESENTRY']._serialized_start=2364
+  _globals['_PROBLEM_SERVINGSITESENTRY']._serialized_end=2415
+  _globals['_REPAIR']._serialized_start=2418
+  _globals['_REPAIR']._serialized_end=3133
+  _globals['_REPAIR_ACTION']._serialized_start=2547
+  _globals['_REPAIR_ACTION']._serialized_end=3114
+  _globals['_ABILITIES']._serialized_start=3136
+  _globals['_ABILITIES']._serialized_end=3273
+  _globals['_ABILITIES_RPCSENTRY']._serialized_start=3208
+  _globals['_ABILITIES_RPCSENTRY']._serialized_end=3273
+  _globals['_NAMESPACES']._serialized_start=3275
+  _globals['_NAMESPACES']._serialized_end=3320
+  _globals['_OVERVIEW']._serialized_start=3431
+  _globals['_OVERVIEW']._serialized_end=3555
 # @@protoc_insertion_point(module_scope)

@@ -184,6 +184,7 @@ class ClusterRow(_message.Message):
     MANAGER_ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     STALE_SINCE_FIELD_NUMBER: _builtins.int
+    NOTICES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """of the cluster"""
     manager_id: _builtins.str
@@ -194,6 +195,10 @@ class ClusterRow(_message.Message):
     def stale_since(self) -> _timestamp_pb2.Timestamp:
         """Set once that manager has had no leader for five seconds: when it last had one. The rows may have changed since."""
 
+    @_builtins.property
+    def notices(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
+        """Warnings about a cluster that works, such as of a slow disk. Unlike problems, they change no exit code and open no alert."""
+
     def __init__(
         self,
         *,
@@ -201,10 +206,11 @@ class ClusterRow(_message.Message):
         manager_id: _builtins.str = ...,
         version: _builtins.str = ...,
         stale_since: _timestamp_pb2.Timestamp | None = ...,
+        notices: _abc.Iterable[Global___Problem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stale_since", b"stale_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manager_id", b"manager_id", "name", b"name", "stale_since", b"stale_since", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manager_id", b"manager_id", "name", b"name", "notices", b"notices", "stale_since", b"stale_since", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -141,3 +141,76 @@ class RaftMembership:
             timeout,
             metadata,
             _registered_method=True)
+
+
+class ManagerReportsStub:
+    """Missing associated documentation comment in .proto file."""
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.ExchangeReports = channel.unary_unary(
+                '/swarm.v1.ManagerReports/ExchangeReports',
+                request_serializer=swarm__api_dot_raft__pb2.ExchangeReportsRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_raft__pb2.ExchangeReportsResponse.FromString,
+                _registered_method=True)
+
+
+class ManagerReportsServicer:
+    """Missing associated documentation comment in .proto file."""
+
+    def ExchangeReports(self, request, context):
+        """Managers swap what each knows of itself, every few seconds. The call also shows that the caller reaches the other's API port.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_ManagerReportsServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'ExchangeReports': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExchangeReports,
+                    request_deserializer=swarm__api_dot_raft__pb2.ExchangeReportsRequest.FromString,
+                    response_serializer=swarm__api_dot_raft__pb2.ExchangeReportsResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'swarm.v1.ManagerReports', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('swarm.v1.ManagerReports', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class ManagerReports:
+    """Missing associated documentation comment in .proto file."""
+
+    @staticmethod
+    def ExchangeReports(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.ManagerReports/ExchangeReports',
+            swarm__api_dot_raft__pb2.ExchangeReportsRequest.SerializeToString,
+            swarm__api_dot_raft__pb2.ExchangeReportsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

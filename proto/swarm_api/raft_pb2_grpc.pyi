@@ -68,3 +68,28 @@ class RaftMembershipServicer(metaclass=_abc_1.ABCMeta):
         """Removes a manager. A leader transfers its leadership first. The daemon of the manager's node calls it as root, by the manager's socket."""
 
 def add_RaftMembershipServicer_to_server(servicer: RaftMembershipServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+
+class ManagerReportsStub:
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> ManagerReportsAsyncStub: ...
+    ExchangeReports: _grpc.UnaryUnaryMultiCallable[_raft_pb2.ExchangeReportsRequest, _raft_pb2.ExchangeReportsResponse]
+    """Managers swap what each knows of itself, every few seconds. The call also shows that the caller reaches the other's API port."""
+
+@_typing.type_check_only
+class ManagerReportsAsyncStub(ManagerReportsStub):
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ExchangeReports: _aio.UnaryUnaryMultiCallable[_raft_pb2.ExchangeReportsRequest, _raft_pb2.ExchangeReportsResponse]  # type: ignore[assignment]
+    """Managers swap what each knows of itself, every few seconds. The call also shows that the caller reaches the other's API port."""
+
+class ManagerReportsServicer(metaclass=_abc_1.ABCMeta):
+    @_abc_1.abstractmethod
+    def ExchangeReports(
+        self,
+        request: _raft_pb2.ExchangeReportsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_raft_pb2.ExchangeReportsResponse, _abc.Awaitable[_raft_pb2.ExchangeReportsResponse]]:
+        """Managers swap what each knows of itself, every few seconds. The call also shows that the caller reaches the other's API port."""
+
+def add_ManagerReportsServicer_to_server(servicer: ManagerReportsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

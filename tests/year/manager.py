@@ -54,6 +54,10 @@ class _SoleMember:
             leader_silence_s=0,
             unreachable_s={me: 0},
             certificates={},
+            linked_s={},
+            behind_s={},
+            stalled_s=0.0,
+            leads_alone=True,
         )
 
 

@@ -49,6 +49,8 @@ def print_status(status: Status) -> None:
     if status.has_quorum and not problems.problems:
         echo("\nNo problems.", color="green")
     _print_problems(problems)
+    for notice in status.overview.cluster.notices:
+        _print_problem(notice, results=())
 
 
 def _sections(status: Status) -> Iterator[tuple[str, list[_Judged]]]:

@@ -57,6 +57,7 @@ from swarm_manager.store.managers import (
     peers,
     reachability,
     unlinked_managers,
+    unready_s,
     wrong_clocks,
 )
 
@@ -233,7 +234,7 @@ def manager_infos(raft: RaftView) -> list[ManagerInfo]:
             voter=member.voter,
         )
         if info.reachability == Reachability.REACHABILITY_UNREACHABLE:
-            info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(member.unreachable_s * SECOND_NS)))
+            info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(unready_s(raft, member) * SECOND_NS)))
         managers.append(info)
     return managers
 

@@ -112,6 +112,7 @@ class OverviewFeed:
             journal_error=raft.journal_error,
             snapshot_error=raft.snapshot_error,
             clocks=wrong_clocks(self._store),
+            stalled_s=raft.stalled_s,
         )
         if abs(reading.wall_ahead_ns - wall_ahead_ns) >= STEP_NS:
             wall_ahead_ns = reading.wall_ahead_ns

@@ -8,6 +8,7 @@ from swarm_api.metrics.exposition import gauge, histogram
 from swarm_api.runtime.latencies import Latencies
 
 from swarm_manager.store.interface import Store
+from swarm_manager.store.managers import unready_s
 
 
 class RaftCollector:
@@ -29,7 +30,7 @@ class RaftCollector:
         yield CounterMetricFamily("raftswarm_raft_elections", "Elections since the epoch began", value=election)
         yield gauge("raftswarm_raft_leads", "1 on the manager that leads", float(raft.leads))
         voters = [member for member in raft.members.values() if member.voter]
-        reachable = sum(member.reachable is not False or member.node_id == raft.node_id for member in voters)
+        reachable = sum(not unready_s(raft, member) for member in voters)
         yield gauge("raftswarm_raft_voters", "Managers that vote", len(voters))
         yield gauge("raftswarm_raft_voters_reachable", "Managers that vote and are reachable from this one", reachable)
         yield gauge("raftswarm_raft_commit_index", "Last committed entry", raft.commit_index)

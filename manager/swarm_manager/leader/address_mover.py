@@ -14,7 +14,7 @@ from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
-from swarm_manager.store.managers import cluster_of, health
+from swarm_manager.store.managers import cluster_of, lost_links
 
 _POLL_INTERVAL_S = 0.25
 _PROXY_PATIENCE_S = 5.0  # a proxy that was killed is back sooner
@@ -63,7 +63,7 @@ class AddressMover:
         as a second witness, an address need not wait for that.
         """
         limit_s = down_after_ns(snapshot) / SECOND_NS
-        unreachable = (snapshot.nodes.get(peer.node_id) for peer in health(self._store.raft) if not peer.is_reachable)
+        unreachable = map(snapshot.nodes.get, lost_links(self._store.raft))
         unexcused = (node.id for node in unreachable if node is not None and not is_restarting(node))
         return frozenset(node_id for node_id in unexcused if self._sessions.unheard_s(node_id) >= limit_s)
 

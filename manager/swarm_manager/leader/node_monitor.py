@@ -1,6 +1,7 @@
 """Declares silent nodes down, and ends the tasks that such nodes have had to stop."""
 
 import asyncio
+from collections.abc import Callable
 
 import structlog
 
@@ -13,18 +14,21 @@ from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import change_set, split_changes
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
-from swarm_manager.store.managers import health
+from swarm_manager.store.managers import lost_links
 
 _log = structlog.get_logger("nodes")
 _POLL_INTERVAL_S = 0.5  # at most; a node's time may end earlier
+_DOUBT_INTERVAL_S = 0.01
 _MIN_INTERVAL_PER_NODE_S = 0.0002  # a check reads all nodes, so not each of thousands can have its own
 
 
 class NodeMonitor:
     """Commits what core/cluster/liveness.py decides."""
 
-    def __init__(self, store: Store, sessions: Sessions) -> None:
+    def __init__(self, store: Store, sessions: Sessions, may_blame_nodes: Callable[[], bool] = lambda: True) -> None:
+        """`may_blame_nodes` says whether the nodes could call this leader; it is asked before any is declared down."""
         self._store = store
+        self._may_blame_nodes = may_blame_nodes
         self._sessions = sessions
         self._calm_index: int | None = None  # of a state in which no task times out
 
@@ -35,14 +39,17 @@ class NodeMonitor:
             await asyncio.sleep(wait_s)
             now_s = self._sessions.tick(wait_s)
             snapshot = self._store.snapshot
-            unreachable = [member.node_id for member in health(self._store.raft) if not member.is_reachable]
+            unreachable = lost_links(self._store.raft)
             verdict = self._sessions.liveness.judge(snapshot, self._store.clock.read().now, now_s, unreachable)
             if verdict.crowd and not crowd:
                 _log.warning("many nodes are silent at once, and get more time", nodes=verdict.crowd)
             crowd = verdict.crowd
-            await self._commit(snapshot, verdict, term)
-            await self._end_stopped_tasks(self._store.snapshot, term)
-            wait_s = min(until_next(_POLL_INTERVAL_S), verdict.next_in_s)
+            if verdict.lost and not self._may_blame_nodes():
+                wait_s = _DOUBT_INTERVAL_S
+            else:
+                await self._commit(snapshot, verdict, term)
+                await self._end_stopped_tasks(self._store.snapshot, term)
+                wait_s = min(until_next(_POLL_INTERVAL_S), verdict.next_in_s)
             wait_s = max(wait_s, _MIN_INTERVAL_PER_NODE_S * len(snapshot.nodes))
 
     async def _end_stopped_tasks(self, snapshot: Snapshot, term: int) -> None:

@@ -59,6 +59,12 @@ class StoreLeadership:
                     "there",
                 ),
             )
+        if raft.stalled_s:
+            own = self._store.snapshot.name_of_node(raft.node_id)
+            return NotLeaderError(
+                f"Manager {own} has been stuck for {raft.stalled_s:.0f} s, most likely in a write to its disk",
+                Remedy(action=f"Ask another manager, and check the disk of {own}."),
+            )
         if self._hears_leader(raft):
             leader = self._store.snapshot.name_of_node(raft.leader_id)
             return NotLeaderError(f"Manager {leader} has just become the leader; try again.")

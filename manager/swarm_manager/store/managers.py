@@ -34,13 +34,25 @@ def peers(raft: RaftView) -> list[ManagerPeer]:
 
 
 def reachability(raft: RaftView, node_id: str) -> Reachability.ValueType:
-    """Whether this manager has a link to a member."""
-    if node_id == raft.node_id:
-        return Reachability.REACHABILITY_REACHABLE
+    """Whether a member is ready: it has a link, and follows the leader."""
     member = raft.members.get(node_id)
-    if member is None or member.reachable is None:
+    if member is not None and unready_s(raft, member):
+        return Reachability.REACHABILITY_UNREACHABLE
+    if node_id != raft.node_id and (member is None or member.reachable is None):
         return Reachability.REACHABILITY_UNKNOWN
-    return Reachability.REACHABILITY_REACHABLE if member.reachable else Reachability.REACHABILITY_UNREACHABLE
+    return Reachability.REACHABILITY_REACHABLE
+
+
+def unready_s(raft: RaftView, member: MemberStatus) -> float:
+    """Return for how long a member has had no link, or has not followed the leader; 0 if it is ready."""
+    if member.node_id not in lost_links(raft):
+        return member.behind_s
+    return max(member.unreachable_s, member.behind_s, 0.001)  # not 0 for a link that was lost this moment
+
+
+def lost_links(raft: RaftView) -> set[str]:
+    """Return the ids of the managers whose links are down, which is a sign that their machines are."""
+    return {member.node_id for member in raft.members.values() if member.reachable is False} - {raft.node_id}
 
 
 def unlinked_managers(raft: RaftView) -> set[str]:
@@ -56,12 +68,10 @@ def gone_managers(raft: RaftView, has_session: Callable[[str], bool]) -> frozens
 
 def health(raft: RaftView) -> list[Health]:
     """The health of each member, as this manager sees it."""
-    found = []
-    for member in raft.members.values():
-        is_silent = member.reachable is False and member.node_id != raft.node_id
-        # Not 0 for a link that was lost this moment: that would mean reachable.
-        found.append(Health(member.node_id, member.voter, max(member.unreachable_s, 0.001) if is_silent else 0.0))
-    return found
+    return [
+        Health(member.node_id, member.voter, unready_s(raft, member), member.linked_s, member.report)
+        for member in raft.members.values()
+    ]
 
 
 def wrong_clocks(store: Store) -> Clocks:
@@ -94,7 +104,7 @@ def refuse_losing_quorum(view: View, raft: RaftView, node_id: str, verb: str) ->
     others = [m for m in raft.members.values() if m.voter and m.node_id != node_id]
     if not others:
         raise RefusedError(f"Node {name} is the last manager and cannot be {verb}; promote another node first.")
-    reachable = sum(1 for m in others if m.node_id == raft.node_id or m.reachable)
+    reachable = sum(1 for m in others if reachability(raft, m.node_id) == Reachability.REACHABILITY_REACHABLE)
     quorum = quorum_of(len(others))
     if reachable < quorum:
         raise RefusedError(

@@ -95,8 +95,8 @@ class Manager:
     def status(self) -> Any:
         """A status of which only the leader's silence matters."""
         silence_s = 60.0 if self.is_cut_off else 0.0
-        lists = {name: {} for name in ("members", "voters", "connected", "unreachable_s")}
-        flags = dict.fromkeys(("is_leader", "removed", "superseded"), False)
+        lists = {name: {} for name in ("members", "voters", "connected", "unreachable_s", "linked_s")}
+        flags = dict.fromkeys(("is_leader", "removed", "superseded", "stalled_s", "leads_alone"), False)
         numbers = dict.fromkeys(("term", "commit_index", "applied_index", "last_index"), 1)
         texts = dict.fromkeys(("node_id", "journal_error", "snapshot_error"), "")
         return SimpleNamespace(leader_id="m0", leader_silence_s=silence_s, **lists, **flags, **numbers, **texts)

@@ -1,6 +1,7 @@
 """A member counts only while it follows, and one that no node can call leaves the leadership to the others."""
 
 import pytest
+from swarm_api.defaults import ELECTION_TIMEOUT_S
 from swarm_manager.raft.config import Member, RaftConfig
 from swarm_manager.raft.consensus.follower_lag import FollowerLag
 
@@ -114,6 +115,7 @@ def test_a_longer_election_timeout_keeps_the_pace_of_heartbeats():
     address = "127.0.0.1:2378"
     usual = RaftConfig("m1", address, address, "c1", (Member("m1", address),))
     patient = usual.with_election_timeout(5.0)
-    assert usual.with_election_timeout(usual.election_min_s).leader_fallback_s == pytest.approx(usual.leader_fallback_s)
+    assert usual.election_min_s == ELECTION_TIMEOUT_S
+    assert usual.with_election_timeout(ELECTION_TIMEOUT_S).leader_fallback_s == pytest.approx(usual.leader_fallback_s)
     assert patient.election_min_s == 5.0
     assert patient.heartbeat_s == usual.heartbeat_s

@@ -6,6 +6,7 @@ A dead voter can be removed when the others have a quorum among those reachable,
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from swarm_api.raft_pb2 import ManagerReport
 from swarm_api.states import quorum_of
 
 MIN_VOTERS = 3  # two managers tolerate no loss: removing a dead third makes nothing safer
@@ -17,11 +18,13 @@ class Health:
 
     node_id: str
     voter: bool
-    unreachable_s: float  # 0: it is reachable, as the leader itself is
+    unreachable_s: float  # for how long it has had no link, or has not followed the leader; 0: it is ready
+    linked_s: float = 0.0  # for how long it has had its link
+    report: ManagerReport | None = None  # what it has said lately
 
     @property
     def is_reachable(self) -> bool:
-        """Whether it answers."""
+        """Whether it does its work, and so counts for the quorum."""
         return self.unreachable_s <= 0
 
 

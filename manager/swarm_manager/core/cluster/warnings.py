@@ -16,7 +16,8 @@ from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
-from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, locked_out
+from swarm_manager.core.cluster.api_ports import FailedCalls, failed_calls
+from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, locked_out, names_of
 from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
@@ -125,7 +126,10 @@ def _encrypts(view: View) -> bool:
 
 def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
     locked_out_ids = locked_out(view, (member.node_id for member in members if member.voter), now_ns)
-    silent = {one.node_id: one.unreachable_s for one in members if one.unreachable_s > MIN_SILENCE_S}
+    missing = [member for member in members if member.unreachable_s > MIN_SILENCE_S]
+    silent = {member.node_id: member.unreachable_s for member in missing if not is_linked(member)}
+    behind = {member.node_id: member.unreachable_s for member in missing if is_linked(member)}
+    calls = failed_calls(members)
     encrypts = _encrypts(view)
     for node in view.nodes.values():
         is_ready = node.status.state == NodeState.NODE_STATE_READY
@@ -140,6 +144,8 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
             ("manager_stopped", _about_stopped_manager(node) if is_ready else ""),
             ("web_port", node.description.web_problem if is_ready and node.manager_address else ""),
             ("manager_unreachable", _about_silence(silent[node.id]) if node.id in silent else ""),
+            ("manager_behind", _about_lag(node, behind[node.id]) if node.id in behind else ""),
+            ("manager_port", _about_calls(view, node, calls)),
         ]
         for kind, text in texts:
             if text:
@@ -176,6 +182,32 @@ def _about_silence(unreachable_s: float) -> str:
         f"Its manager has been unreachable for {duration(unreachable_s)}: bring it back, or replace it (promote "
         "another node, then demote this one)."
     )
+
+
+def is_linked(member: Health) -> bool:
+    """Return whether the member has had its link for longer than it needs to catch up after a restart."""
+    return member.linked_s > MIN_SILENCE_S
+
+
+def _about_lag(node: Node, behind_s: float) -> str:
+    name = node_name(node)
+    return (
+        f"Its manager runs, but has not followed the leader for {duration(behind_s)} and does not count: "
+        f"if 'swarm-cli doctor --node {name}' finds no cause, run 'swarm-cli node demote {name}' and then 'swarm-cli "
+        f"node promote {name}'."
+    )
+
+
+def _about_calls(view: View, node: Node, calls: FailedCalls) -> str:
+    if node.id in calls.closed_to:
+        callers = names_of(view, calls.closed_to[node.id])
+        cause = f"Its manager takes part in Raft, but {callers} cannot call its API at {node.manager_address}"
+    elif node.id in calls.cut_off_from:
+        called = names_of(view, calls.cut_off_from[node.id])
+        cause = f"Its manager takes part in Raft, but cannot call the API of {called}"
+    else:
+        return ""
+    return f"{cause}: 'swarm-cli doctor' checks the firewalls and the MTU between them."
 
 
 def _about_ca(view: View, now_ns: int) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """What one manager knows of the managers, and the problems that follow: a lost quorum, a disk that refuses writes."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, ClusterRow, Problem
 from swarm_api.releases import VERSION
@@ -9,9 +9,11 @@ from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.states import quorum_of
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.cluster.api_ports import failed_calls
 from swarm_manager.core.cluster.lost_quorum import locked_out, names_of, quorum_remedy
 from swarm_manager.core.cluster.quorum import Health
-from swarm_manager.core.cluster.warnings import MIN_SILENCE_S, Clocks
+from swarm_manager.core.cluster.warnings import MIN_SILENCE_S, Clocks, is_linked
+from swarm_manager.core.overview.notices import notices
 from swarm_manager.core.overview.problems import QUORUM_LOST, Finding, found, sentence
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import timestamp
@@ -28,6 +30,7 @@ class Managers:
     journal_error: str = ""
     snapshot_error: str = ""
     clocks: Clocks = Clocks()  # noqa: RUF009 - it is frozen
+    stalled_s: float = 0.0  # for how long its Raft thread has been stuck
 
     @property
     def missing(self) -> frozenset[str]:
@@ -36,16 +39,29 @@ class Managers:
         return frozenset(member.node_id for member in self.members if member.unreachable_s > patience_s)
 
     @property
+    def behind(self) -> frozenset[str]:
+        """The ids of the missing managers that have a link, but do not follow the leader."""
+        return self.missing & {member.node_id for member in self.members if is_linked(member)}
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether the manager that answers has been stalled for longer than a slow sync takes."""
+        return self.stalled_s > MIN_SILENCE_S
+
+    @property
     def lasting_health(self) -> list[Health]:
         """The members, of which only the missing ones count as unreachable."""
-        missing = self.missing
-        return [member if member.node_id in missing else replace(member, unreachable_s=0) for member in self.members]
+        excused = {member.node_id for member in self.members if not member.is_reachable} - self.missing
+        return [Health(one.node_id, one.voter, 0.0) if one.node_id in excused else one for one in self.members]
 
     @property
     def outline(self) -> tuple[object, ...]:
         """All of this but the durations, which change all the time."""
         voters = {member.node_id: member.voter for member in self.members}
-        return self.leader_id, voters, self.missing, self.stale_since_ns, self.journal_error, self.snapshot_error
+        reports = [member.report for member in self.members if member.report is not None]
+        disks = [(report.slow_sync_s, report.election_timeout_s) for report in reports]
+        of_others = voters, self.missing, self.behind, failed_calls(self.members), disks
+        return self.leader_id, self.stale_since_ns, self.journal_error, self.snapshot_error, self.is_stuck, *of_others
 
 
 def cluster_row(view: View, managers: Managers) -> ClusterRow:
@@ -55,6 +71,7 @@ def cluster_row(view: View, managers: Managers) -> ClusterRow:
         manager_id=managers.own_id,
         version=VERSION,
         stale_since=timestamp(managers.stale_since_ns) if managers.stale_since_ns else None,
+        notices=notices(view, managers.members),
     )
 
 
@@ -68,8 +85,9 @@ def manager_problems(view: View, managers: Managers, wall_ns: int) -> Iterator[F
     if managers.stale_since_ns:
         yield found(_lost_quorum(view, managers, wall_ns))
     name = view.name_of_node(managers.own_id)
+    stall = "its disk does not answer" if managers.is_stuck else ""
     for kind, severity, failure, error in (
-        ("journal", SEVERITY_ERROR, "cannot store changes", managers.journal_error),
+        ("journal", SEVERITY_ERROR, "cannot store changes", managers.journal_error or stall),
         ("snapshot", SEVERITY_WARNING, "cannot compact its log", managers.snapshot_error),
     ):
         if error:

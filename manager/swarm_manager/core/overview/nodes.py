@@ -99,7 +99,8 @@ def _judgement(node: Node, managers: Managers, warning: str) -> Judgement:
         return Judgement(severity=problem.severity, state=_STATE_OF_PROBLEM[problem.kind], reason=problem.reason)
     if node.id in managers.missing:
         severity = SEVERITY_ERROR if managers.stale_since_ns else SEVERITY_WARNING
-        return Judgement(severity=severity, state="unreachable", reason="Its manager does not answer.")
+        failure = "follow the leader" if node.id in managers.behind else "answer"
+        return Judgement(severity=severity, state="unreachable", reason=f"Its manager does not {failure}.")
     if is_rebooting(node):
         return Judgement(severity=SEVERITY_BUSY, state="rebooting", reason="It is in maintenance; its tasks wait.")
     if is_restarting(node):

@@ -39,6 +39,14 @@ WORDING = {
         "Node {name} differs from its record",
         "Accept the change if you made it, or give the node a host name of its own.",
     ),
+    "manager_behind": (
+        "Manager {name} does not follow the leader",
+        "Check its disk, and its network to the leader. If they work, demote it and promote it again.",
+    ),
+    "manager_port": (
+        "Calls between manager {name} and others fail",
+        "Open the managers' API port in the firewalls, and check that the network carries full packets.",
+    ),
     "manager_dead": ("A dead manager cannot be removed", "Bring it back, or promote another node."),
     "manager_stopped": ("The manager of {name} does not run", "Remove the cause; the node keeps trying to start it."),
     "manager_unreachable": (
@@ -57,12 +65,13 @@ WORDING = {
 }
 #: The other warnings end with a colon and advice for the command line.
 _WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "manager_stopped", "network"})
+_EXPLAINED_BY_LOST_QUORUM = frozenset({"quorum", "manager_unreachable", "manager_behind", "manager_dead"})
 
 
 def cluster_problems(view: View, managers: Managers, wall_ns: int) -> Iterator[Finding]:
     """Yield the warnings about the cluster and its nodes, except those that another problem explains."""
     for warning in warnings.problems(view, managers.lasting_health, wall_ns, managers.clocks):
-        if managers.stale_since_ns and warning.kind in ("quorum", "manager_unreachable", "manager_dead"):
+        if managers.stale_since_ns and warning.kind in _EXPLAINED_BY_LOST_QUORUM:
             continue
         if warning.kind == "manager_unreachable" and view.node_is_gone(warning.node_id):
             continue

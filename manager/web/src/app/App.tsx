@@ -2,6 +2,7 @@ import { cluster, overviewError } from "@/api/overview";
 import { logOut, session, sessionProblem } from "@/api/session";
 import { LoginPage } from "@/pages/login/LoginPage";
 import { Button, Empty, ErrorNotice, Lazy, Notice, Page, Spinner, Toasts } from "@/ui";
+import { ClusterNotices } from "./ClusterNotices";
 import { ConnectionNotice } from "./ConnectionNotice";
 import { address } from "./router";
 import { findRoute } from "./routes";
@@ -19,6 +20,7 @@ export function App() {
       <Sidebar />
       <main id="content" tabIndex={-1}>
         <ConnectionNotice />
+        <ClusterNotices />
         <CurrentPage />
         <Toasts />
       </main>

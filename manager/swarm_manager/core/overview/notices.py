@@ -1,0 +1,58 @@
+"""Warnings about a cluster that works: slow disks of managers, and election timeouts that differ."""
+
+import math
+from collections.abc import Iterator, Sequence
+
+from swarm_api.defaults import CONFIG_FILE
+from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
+from swarm_api.raft_pb2 import ManagerReport
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.overview.problems import found
+from swarm_manager.core.state.snapshot import View
+
+_SYNCS_OF_AN_ELECTION = 6  # in a row, for the terms and votes of a candidate and of a voter
+_LONGEST_ADVISED_S = 10  # a disk that needs more is broken, not slow
+_WHERE = f"in the section [manager] of {CONFIG_FILE} on every manager, and restart their daemons one by one"
+
+
+def notices(view: View, members: Sequence[Health]) -> Iterator[Problem]:
+    """Yield the notices that follow from the managers' reports."""
+    reports = {member.node_id: member.report for member in members if member.report is not None}
+    has_elections = sum(member.voter for member in members) > 1
+    for node_id, report in sorted(reports.items()):
+        if report.slow_sync_s:
+            yield found(_slow_disk(view, node_id, report, has_elections=has_elections)).problem
+    timeouts_s = {key: report.election_timeout_s for key, report in reports.items() if report.election_timeout_s}
+    if len(set(timeouts_s.values())) > 1:
+        yield found(_different_timeouts(view, timeouts_s)).problem
+
+
+def _slow_disk(view: View, node_id: str, report: ManagerReport, *, has_elections: bool) -> Problem:
+    name = view.name_of_node(node_id)
+    remedy = Remedy(action=f"Take other work off that disk of {name}, or move the folder to a faster one.")
+    advised_s = math.ceil(_SYNCS_OF_AN_ELECTION * report.slow_sync_s)
+    if has_elections and advised_s <= _LONGEST_ADVISED_S:
+        remedy.action += f' If it stays this slow, set election_timeout = "{advised_s}s" {_WHERE}.'
+    effect = "Changes are slow, and the managers may lose their leader." if has_elections else "Changes are slow."
+    return Problem(
+        kind="slow_disk",
+        severity=SEVERITY_WARNING,
+        title=f"The disk of manager {name} is slow",
+        reason=f"A recent sync in {report.data_folder} has taken {report.slow_sync_s:.1f} s, which is longer than the "
+        f"election timeout of {report.election_timeout_s:g} s. {effect}",
+        remedy=remedy,
+        node_id=node_id,
+    )
+
+
+def _different_timeouts(view: View, timeouts_s: dict[str, float]) -> Problem:
+    timeouts = sorted(f"{view.name_of_node(node_id)} has {time_s:g} s" for node_id, time_s in timeouts_s.items())
+    return Problem(
+        kind="election_timeout",
+        severity=SEVERITY_WARNING,
+        title="The managers have different election timeouts",
+        reason=f"Manager {', '.join(timeouts)}. Those with the shorter ones give up on a slow leader first.",
+        remedy=Remedy(action=f"Set the same election_timeout {_WHERE}."),
+    )

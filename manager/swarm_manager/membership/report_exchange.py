@@ -1,0 +1,240 @@
+"""The managers call each other's API ports, and swap what Raft's messages do not tell.
+
+Theory of operation
+    Each manager calls each other one every few seconds, and more often while something is wrong.  Request and answer
+    both carry a report, so a manager behind a firewall still learns that the others cannot call it, and they learn what
+    it knows.  The reports live in memory, since they matter most when nothing can be committed.
+
+    A call fails only by its timeout: any answer, also the refusal of a manager of 0.6, shows an open port.  It counts
+    only while Raft's link to that manager is up, so a manager that is dead or restarts is not closed.
+
+    A path that loses full packets lets no report through in either direction.  A manager that has lost all others in
+    this way, while Raft still works, takes it that they cannot call it.
+"""
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Protocol
+
+import grpc
+from swarm_api.raft_pb2 import ExchangeReportsRequest, ExchangeReportsResponse, ManagerReport
+from swarm_api.runtime.background_tasks import BackgroundTasks
+from swarm_api.runtime.cancellation import reraise_if_cancelled
+
+from swarm_manager.core.cluster.api_ports import is_closed
+from swarm_manager.errors import DeniedError
+from swarm_manager.pace import until_next
+from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.peer_channels import PeerChannels
+from swarm_manager.store.interface import MemberStatus, RaftView
+from swarm_manager.store.managers import api_address, health, unready_s
+
+PERIOD_S = 5.0
+TROUBLED_PERIOD_S = 1.0
+CALL_TIMEOUT_S = 1.5
+MAX_FAILURES = 3  # in a row: a busy manager misses one
+_FORGOTTEN_AFTER_S = 3 * PERIOD_S
+_ASK_EVERY_S = 0.25
+_PADDING = bytes(10_000)  # more than a jumbo frame
+_EXCHANGE = "/swarm.v1.ManagerReports/ExchangeReports"
+
+
+class ReportStore(Protocol):
+    """What the exchange needs of the store."""
+
+    @property
+    def raft(self) -> RaftView:
+        """What this manager knows about Raft at this moment."""
+
+    def note_reports(self, reports: Mapping[str, ManagerReport]) -> None:
+        """Show these reports in `raft`."""
+
+    def stand_back(self, *, stands_back: bool) -> None:
+        """Lead only if no other manager can, or compete for the leadership again."""
+
+
+#: Calls a member.  It returns None for a refusal, and raises TimeoutError or ConnectionError without an answer.
+Call = Callable[[MemberStatus, ExchangeReportsRequest], Awaitable[ManagerReport | None]]
+
+
+@dataclass(slots=True)
+class _Peer:
+    """What this manager has had to do with another."""
+
+    report: ManagerReport | None = None
+    reported_at: float = -math.inf
+    called_at: float = -math.inf  # when it last called this one
+    asked_at: float = -math.inf  # when it was last asked to
+    failures: int = 0
+    is_being_called: bool = False
+
+
+class ReportExchange:
+    """The ManagerReports service, and the loop that calls it on the other managers."""
+
+    def __init__(
+        self,
+        store: ReportStore,
+        call: Call,
+        own_report: Callable[[], ManagerReport],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """`own_report` returns a new report with this manager's disk and settings."""
+        self._store = store
+        self._call = call
+        self._own_report = own_report
+        self._clock = clock
+        self._peers: dict[str, _Peer] = {}
+        self._calls = BackgroundTasks()
+
+    async def ExchangeReports(self, request: ExchangeReportsRequest) -> ExchangeReportsResponse:
+        """Take another manager's report, and answer with this one's."""
+        member = self._store.raft.members.get(caller().id)
+        if member is None:
+            raise DeniedError("only a member of Raft sends reports")
+        peer = self._peer(member)
+        peer.report = request.report
+        peer.reported_at = peer.called_at = self._clock()
+        self._publish()
+        if request.call_back:
+            self._start_call(member)
+        return ExchangeReportsResponse(report=self._report(), padding=_PADDING)
+
+    async def run(self) -> None:
+        """Call the other managers until cancelled."""
+        try:
+            while True:
+                self.call_all()
+                await asyncio.sleep(until_next(TROUBLED_PERIOD_S if self._is_troubled() else PERIOD_S))
+        finally:
+            await self._calls.cancel()
+
+    def call_all(self) -> None:
+        """Start a call to each manager that has a link, or that has answered lately: its Raft may be stalled."""
+        members = self._others()
+        self._peers = {member.node_id: self._peer(member) for member in members}
+        for member in members:
+            if member.reachable or self._has_reported(self._peer(member)):
+                self._start_call(member)
+        self._publish()
+
+    def ask_for_calls(self, within_s: float) -> bool:
+        """Return whether all managers that follow have called within that time, and ask those that have not.
+
+        One that has never sent a report runs 0.6, and calls no one.
+        """
+        raft, now = self._store.raft, self._clock()
+        following = (member for member in self._others() if not unready_s(raft, member))
+        reporting = (member for member in following if self._peer(member).report is not None)
+        awaited = [member for member in reporting if now - self._peer(member).called_at > within_s]
+        for member in awaited:
+            if now - self._peer(member).asked_at >= _ASK_EVERY_S:
+                self._peer(member).asked_at = now
+                self._start_call(member, call_back=True)
+        return not awaited
+
+    def _others(self) -> list[MemberStatus]:
+        raft = self._store.raft
+        return [member for member in raft.members.values() if member.node_id != raft.node_id]
+
+    def _peer(self, member: MemberStatus) -> _Peer:
+        return self._peers.setdefault(member.node_id, _Peer())
+
+    def _has_reported(self, peer: _Peer) -> bool:
+        return self._clock() - peer.reported_at < _FORGOTTEN_AFTER_S
+
+    def _is_troubled(self) -> bool:
+        members = health(self._store.raft)
+        reports = [member.report for member in members if member.report is not None]
+        has_faults = any(report.cannot_call or report.behind_s for report in reports)
+        return has_faults or not all(member.is_reachable for member in members)
+
+    # ----------------------------------------------------------------------------------------- calling
+
+    def _start_call(self, member: MemberStatus, *, call_back: bool = False) -> None:
+        peer = self._peer(member)
+        if not peer.is_being_called:
+            peer.is_being_called = True
+            self._calls.start(self._call_until_decided(member, peer, call_back=call_back))
+
+    async def _call_until_decided(self, member: MemberStatus, peer: _Peer, *, call_back: bool) -> None:
+        """Call again at once after a timeout, so that a closed port is known soon."""
+        try:
+            await self._call_once(member, peer, call_back=call_back)
+            for _ in range(MAX_FAILURES):
+                if 0 < peer.failures < MAX_FAILURES:
+                    await self._call_once(member, peer, call_back=call_back)
+        finally:
+            peer.is_being_called = False
+        self._publish()
+
+    async def _call_once(self, member: MemberStatus, peer: _Peer, *, call_back: bool) -> None:
+        request = ExchangeReportsRequest(report=self._report(), call_back=call_back, padding=_PADDING)
+        try:
+            report = await self._call(member, request)
+        except TimeoutError:
+            peer.failures = peer.failures + 1 if self._was_linked_throughout(member.node_id) else 0
+        except ConnectionError:
+            pass  # its connection has just broken, or the manager has just started: the next call will tell
+        else:
+            peer.report, peer.reported_at, peer.failures = report, self._clock(), 0
+
+    def _was_linked_throughout(self, node_id: str) -> bool:
+        member = self._store.raft.members.get(node_id)
+        return member is not None and member.voter and member.linked_s > CALL_TIMEOUT_S
+
+    # --------------------------------------------------------------------------------------- reporting
+
+    def _report(self) -> ManagerReport:
+        raft, report = self._store.raft, self._own_report()
+        report.cannot_call.extend(member.node_id for member in self._others() if self._cannot_call(member))
+        if raft.leads:
+            report.leads_in_term = raft.term
+            report.behind_s.update({key: member.behind_s for key, member in raft.members.items() if member.behind_s})
+        return report
+
+    def _cannot_call(self, member: MemberStatus) -> bool:
+        has_failed = self._peer(member).failures >= MAX_FAILURES
+        return has_failed and member.linked_s > MAX_FAILURES * CALL_TIMEOUT_S  # else it has restarted since
+
+    def _publish(self) -> None:
+        own_id = self._store.raft.node_id
+        recent = {key: peer.report for key, peer in self._peers.items() if self._has_reported(peer)}
+        reports = {key: report for key, report in recent.items() if report is not None}
+        reports |= {node_id: ManagerReport(cannot_call=[own_id]) for node_id in self._lost_both_ways()}
+        self._store.note_reports({**reports, own_id: self._report()})
+        self._store.stand_back(stands_back=is_closed(health(self._store.raft), own_id))
+
+    def _lost_both_ways(self) -> list[str]:
+        """Return the linked voters if none of them can be called or calls, though all did before."""
+        linked = [member for member in self._others() if member.voter and member.reachable]
+        called_by = self._clock() - PERIOD_S - CALL_TIMEOUT_S
+        for member in linked:
+            peer = self._peer(member)
+            if peer.report is None or peer.called_at > called_by or not self._cannot_call(member):
+                return []
+        return [member.node_id for member in linked]
+
+
+async def call_member(
+    channels: PeerChannels, member: MemberStatus, request: ExchangeReportsRequest
+) -> ManagerReport | None:
+    """Make the `Call` on the channel that also forwards users' calls."""
+    exchange = channels.channel(api_address(member)).unary_unary(
+        _EXCHANGE, ExchangeReportsRequest.SerializeToString, ExchangeReportsResponse.FromString
+    )
+    try:
+        answer: ExchangeReportsResponse = await exchange(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True)
+    except grpc.aio.AioRpcError as error:
+        if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+            raise TimeoutError from error
+        if error.code() is grpc.StatusCode.UNAVAILABLE:
+            raise ConnectionError from error
+        return None
+    except asyncio.CancelledError:
+        reraise_if_cancelled()  # gRPC also raises it when the channel is replaced, or the other manager stops
+        raise ConnectionError from None
+    return answer.report
