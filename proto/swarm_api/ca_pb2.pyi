@@ -377,11 +377,17 @@ class IssueNodeCertificateResponse(_message.Message):
     CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     CA_PEM_FIELD_NUMBER: _builtins.int
     MANAGERS_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    COMMITTED_INDEX_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     cluster_id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     certificate_pem: _builtins.bytes
     ca_pem: _builtins.bytes
+    epoch: _builtins.int
+    """Of a renewal: how far the leader's log is committed. A demoted manager that is further keeps its data."""
+    committed_index: _builtins.int
+    """0: not known"""
     @_builtins.property
     def managers(self) -> _containers.RepeatedCompositeFieldContainer[_dispatcher_pb2.ManagerPeer]: ...
     def __init__(
@@ -393,10 +399,12 @@ class IssueNodeCertificateResponse(_message.Message):
         certificate_pem: _builtins.bytes = ...,
         ca_pem: _builtins.bytes = ...,
         managers: _abc.Iterable[_dispatcher_pb2.ManagerPeer] | None = ...,
+        epoch: _builtins.int = ...,
+        committed_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "managers", b"managers", "node_id", b"node_id", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "committed_index", b"committed_index", "epoch", b"epoch", "managers", b"managers", "node_id", b"node_id", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,6 +13,7 @@ from swarm_api.ca_pb2 import (
     ReissueNodeCertificateRequest,
     RenewNodeCertificateRequest,
 )
+from swarm_api.epochs import epoch_of
 from swarm_api.ids import new_id
 from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Cluster, Node, NodeDescription
@@ -155,7 +156,10 @@ class NodeCertificateRpcs(ServicerBase):
             return answer
 
         is_audited = self._audited_renewals.try_take(node_id, _AUDITED_RENEWALS, _AUDITED_RENEWALS_PER_S)
-        return await write(self._store, request, IssueNodeCertificateResponse, decide, is_audited=is_audited)
+        renewed = await write(self._store, request, IssueNodeCertificateResponse, decide, is_audited=is_audited)
+        # Only after the write: the node's removal from Raft may not have been committed when its role was decided.
+        renewed.epoch, renewed.committed_index = epoch_of(self._store.raft.term), self._store.snapshot.index
+        return renewed
 
     @cached_property
     def _audited_renewals(self) -> Buckets:

@@ -7,6 +7,7 @@ the old cluster or the new one.
 
 import time
 
+from swarm_api._kept_data import Progress, note_progress
 from swarm_api.addresses import raft_address
 from swarm_api.epochs import first_index, first_term, next_epoch
 from swarm_api.files._presence import is_there
@@ -24,6 +25,7 @@ from swarm_manager.core.state import codec
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, after_rest, timestamp
 from swarm_manager.errors import StartError
+from swarm_manager.membership.members_file import InitialMembers, save_members
 from swarm_manager.offline import raft_folder
 from swarm_manager.raft.config import Member
 from swarm_manager.raft.errors import RaftError
@@ -69,6 +71,8 @@ def _recover(settings: Settings, node: NodeFile, unlock_key: bytes | None) -> Re
         )
         raft_folder.commit_swap(settings)
         raft_folder.finish_swap(settings)
+        save_members(settings, InitialMembers((member,), joining=False))  # its join point is of the old log
+        note_progress(settings, Progress(epoch, reset.index))  # an old leader may speak before this manager starts
     return RecoverResponse(
         node_id=node.node_id,
         cluster_id=node.cluster_id,

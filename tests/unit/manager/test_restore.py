@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from swarm_api._kept_data import Progress, is_kept, must_keep, note_progress
 from swarm_api.backup_pb2 import BackupHead
 from swarm_api.epochs import epoch_of, first_term
 from swarm_api.node_file import NodeFile
@@ -28,13 +29,13 @@ from swarm_manager.core.state import codec, machine
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import StartError
-from swarm_manager.membership.members_file import load_members
+from swarm_manager.membership.members_file import InitialMembers, load_members, save_members
 from swarm_manager.offline import raft_folder
 from swarm_manager.offline.init import init
 from swarm_manager.offline.recover import recover
 from swarm_manager.offline.restore import restore
 from swarm_manager.raft.codec import regular_command
-from swarm_manager.raft.config import Member, Membership
+from swarm_manager.raft.config import LOG_START, LogPosition, Member, Membership
 from swarm_manager.raft.storage.data_keys import KeyFile
 from swarm_manager.raft.storage.disk import LocalDisk
 from swarm_manager.raft.storage.journal import Journal
@@ -156,6 +157,12 @@ def test_it_has_an_identity_of_the_old_ca(settings: Settings, wanted: RestoreReq
     assert (me.node_id, me.role, me.cluster_id) == (made.node_id, ROLE_MANAGER, "c1")
     initial = load_members(settings)
     assert ([m.node_id for m in initial.members], initial.joining) == ([made.node_id], False)
+
+
+def test_it_waits_for_no_join_point_of_a_former_manager(settings: Settings, wanted: RestoreRequest) -> None:
+    save_members(settings, InitialMembers((), joining=True, join_point=LogPosition(OLD_TERM, 2**60)))
+    restore(settings, wanted)
+    assert load_members(settings).join_point == LOG_START
 
 
 def test_the_same_backup_restored_again_begins_a_later_or_the_same_epoch_never_an_earlier(
@@ -362,6 +369,20 @@ def test_all_it_holds_is_kept_committed_or_not(survivor: Settings) -> None:
     assert held.state.nodes["m2"].spec.role == NodeRole.NODE_ROLE_WORKER
     assert held.state.nodes["w1"].status.state == NodeState.NODE_STATE_READY
     assert [json.loads(line)["method"] for _, line in held.state.audit.after(0)] == ["Recover"]
+
+
+def test_a_recovered_manager_waits_for_no_join_point(survivor: Settings) -> None:
+    save_members(survivor, InitialMembers((), joining=True, join_point=LogPosition(OLD_TERM, 2**60)))
+    recover(survivor, RecoverRequest())
+    assert load_members(survivor) == InitialMembers((Member("m1", "10.0.0.1:2378"),), False, LOG_START)
+
+
+def test_kept_data_are_recovered_and_no_leader_of_the_old_epoch_has_them_deleted(survivor: Settings) -> None:
+    note_progress(survivor, Progress(0, 50))
+    assert must_keep(survivor, Progress(0, 49))
+    recover(survivor, RecoverRequest())
+    assert not is_kept(survivor)
+    assert must_keep(survivor, Progress(0, 2**60))
 
 
 def test_what_there_was_is_kept_next_to_it(survivor: Settings) -> None:

@@ -46,6 +46,7 @@ class FakeCa(CaServicer):
         self.wanted_role = ROLE_WORKER
         self.requests: list[IssueNodeCertificateRequest] = []
         self.renewals = 0
+        self.epoch = self.committed_index = 0  # as a leader of 0.6 has them
         self.refusal: grpc.StatusCode | None = None
 
     def token(self, joiner_role: str = JOINER_WORKER) -> str:
@@ -100,6 +101,8 @@ class FakeCa(CaServicer):
             role=NodeRole.NODE_ROLE_MANAGER if role == ROLE_MANAGER else NodeRole.NODE_ROLE_WORKER,
             certificate_pem=self._sign(csr_pem, node_id, role),
             ca_pem=self.ca.certificate_pem,
+            epoch=self.epoch,
+            committed_index=self.committed_index,
         )
 
 

@@ -6,14 +6,16 @@ A renewed certificate is on disk before it is used. Open connections stay open; 
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import grpc
 import structlog
+from swarm_api._kept_data import Progress, issuer_progress
 from swarm_api.ca_pb2 import IssueNodeCertificateResponse, RenewNodeCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.security.identity import (
     CLOCK_SKEW,
+    ROLE_MANAGER,
     NodeCredentials,
     load_certificate,
     new_key_and_csr,
@@ -43,8 +45,18 @@ class RenewalError(WorkerError):
 class Certificates:
     """Keeps the node's certificate valid, and its role the one that the cluster wants."""
 
-    def __init__(self, identity: NodeIdentity, renewed: Callable[[], None]) -> None:
-        """`renewed` is called after each renewal."""
+    def __init__(
+        self,
+        identity: NodeIdentity,
+        renewed: Callable[[], None],
+        demoted: Callable[[Progress | None], Awaitable[None]] | None = None,
+    ) -> None:
+        """`renewed` is called after each renewal.
+
+        `demoted` gets the leader's progress before a worker's certificate replaces a manager's.  If it raises
+        RenewalError, the node keeps the one that it has.
+        """
+        self._demoted = demoted
         self._identity = identity
         self._renewed = renewed
         self._wanted_role = identity.node.role
@@ -118,6 +130,8 @@ class Certificates:
         key_pem, csr_pem = new_key_and_csr()
         answer = await self._ask(RenewNodeCertificateRequest(csr_pem=csr_pem))
         credentials = NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem)
+        if self._demoted and self._identity.node.is_manager and credentials.identity().role != ROLE_MANAGER:
+            await self._demoted(issuer_progress(answer))
         self._is_asked = False
         managers = tuple(peer.address for peer in answer.managers)
         try:

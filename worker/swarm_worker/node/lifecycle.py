@@ -9,6 +9,7 @@ from math import inf
 import grpc
 import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api._kept_data import is_kept, why_kept
 from swarm_api.addresses import split_address
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import (
@@ -227,6 +228,9 @@ class NodeLifecycle:
             if request.from_own_data:
                 failure = "No certificate could be made"
                 await manager_command.run(self._config, "reissue", request, RejoinResponse, failure)
+            is_demoted = identity.node.is_manager and not prepared.node.is_manager
+            if is_demoted and not await asyncio.to_thread(self._store.dismiss_manager, prepared.issuer):
+                raise NodeStateError(f"This node cannot become a worker: {why_kept(self._config)}.")
             await asyncio.to_thread(prepared.save, self._store)
             self._store.unmark_as_copy()
             is_redirected = bool(request.remote_addresses) and not request.from_own_data
@@ -247,8 +251,11 @@ class NodeLifecycle:
                 await refuse_if_quorum(identity)
             await self.stop()
             try:
+                was_dismissed = is_kept(self._config)
                 failure = "The cluster could not be recovered"
                 made = await manager_command.run(self._config, "recover", request, RecoverResponse, failure)
+                if was_dismissed:  # the others believe no later epoch of it, and would dismiss it again
+                    self._store.save_node(identity.node.with_managers((identity.node.advertise_address,)))
                 self._store.unmark_as_copy()
             finally:
                 self.start()

@@ -15,6 +15,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from swarm_api._kept_data import Progress, issuer_progress
 from swarm_api.addresses import join_address, split_address
 from swarm_api.ca_pb2 import ReissueNodeCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
@@ -38,6 +39,7 @@ class NewIdentity:
 
     node: NodeFile
     credentials: NodeCredentials | None = None
+    issuer: Progress | None = None  # of the leader that issued them
 
     def save(self, store: NodeStore) -> None:
         """Replace the node's files."""
@@ -126,4 +128,5 @@ async def _with_token(
     except CertificateError as error:
         raise NodeStateError(f"The manager issued an unusable certificate: {error}.") from error
     known = (*addresses, *(peer.address for peer in answer.managers))
-    return NewIdentity(replace(node, role=role, managers=tuple(dict.fromkeys(known)) or node.managers), credentials)
+    node = replace(node, role=role, managers=tuple(dict.fromkeys(known)) or node.managers)
+    return NewIdentity(node, credentials, issuer_progress(answer))

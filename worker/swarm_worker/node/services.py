@@ -4,7 +4,8 @@
     certificates  keeps the certificate valid        supervisor    keeps the manager running, on a manager node
 
 A node's role changes with its certificate: the leader names the role it wants, the node fetches a certificate with that
-role, and then starts a manager, or stops it and removes its data.
+role, and then starts a manager.  Before it takes a worker's certificate, it stops its manager and removes the data,
+unless the leader is behind them (`swarm_api/_kept_data.py`).
 """
 
 import asyncio
@@ -18,6 +19,8 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 from swarm_api import node_doctor_pb2, node_readings_pb2, transfers_pb2
+from swarm_api._kept_data import Progress, is_kept, why_kept
+from swarm_api.epochs import epoch_of
 from swarm_api.files._presence import is_there
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
@@ -37,7 +40,7 @@ from swarm_worker.manager_link.tunnels import Tunnels, call_method
 from swarm_worker.net.dns.process import given_addresses
 from swarm_worker.net.reconciler import Network
 from swarm_worker.node.addresses import dial_address
-from swarm_worker.node.certificates import Certificates
+from swarm_worker.node.certificates import Certificates, RenewalError
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.images import IMAGE_RPCS, Images
 from swarm_worker.node.listener_watch import ListenerWatch
@@ -46,7 +49,7 @@ from swarm_worker.node.readings import NodeReadings
 from swarm_worker.node.route_probes import RouteProbes
 from swarm_worker.node.shutting_down import end_tasks
 from swarm_worker.node.storage import NodeStore
-from swarm_worker.node.supervisor import Supervisor
+from swarm_worker.node.supervisor import STOP_GRACE_S, Supervisor
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.proxy.sockets import ADMIN_SOCKET
 from swarm_worker.proxy.traffic import Traffic
@@ -64,6 +67,7 @@ if TYPE_CHECKING:
 LEAVE_RAFT_S = 10.0
 NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
 MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine loads Python's modules for long
+KEPT_POLL_S = 1.0  # for a person to decide about the data of a manager that are kept
 LAST_REPORTS_S = 2.0
 MANAGER_POLL_S = 2.0  # for why the manager does not run
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
@@ -154,11 +158,11 @@ class NodeServices:
             load=lambda: self._readings.load,
         )
         self.supervisor: Supervisor | None = None
-        self._certificates = Certificates(identity, self._on_renewed)
+        self._certificates = Certificates(identity, self._on_renewed, self._on_demoted)
         self._group = asyncio.TaskGroup()
         self._session_task: asyncio.Task[None] | None = None
         self._supervising: asyncio.Task[None] | None = None
-        self._removing_manager = False  # it is being stopped, and its data removed
+        self._is_dismissing = False  # its manager is being stopped, and the data removed
 
     def _web_problem(self) -> str:
         """Return why this node's manager cannot open the web page's port, if it cannot."""
@@ -336,9 +340,7 @@ class NodeServices:
         self.session.renew()
 
     def _match_role(self) -> None:
-        """Have a manager running exactly if the certificate is a manager's."""
-        if self._removing_manager:
-            return  # `_remove_manager` calls this again
+        """Have a manager running if the certificate is a manager's."""
         if self.identity.node.is_manager and self.supervisor is None:
             config = self._config
             command = manager_command(config, "run")
@@ -346,17 +348,31 @@ class NodeServices:
                 command, config.manager_log_file, config.manager_pid_file, self._manager_listens
             )
             self._supervising = self._group.create_task(self.supervisor.run(), name="manager")
-        elif not self.identity.node.is_manager and self.supervisor is not None:
-            log.info("this node is not a manager any more")
-            self._removing_manager = True
-            self._spawn(self._remove_manager())
 
-    async def _remove_manager(self) -> None:
-        """A node that is promoted again meanwhile gets a new manager only after the data of the old one are gone."""
-        await self.stop_manager()
-        await asyncio.to_thread(self._store.forget_manager)
-        self._removing_manager = False
-        self._match_role()
+    async def _on_demoted(self, leader: Progress | None) -> None:
+        """Stop the manager and remove its data; RenewalError if they stay.
+
+        No renewal runs meanwhile, so a node that is promoted again gets a new manager only after the data are gone.
+        """
+        if await self._dismiss_manager(leader):
+            log.info("this node is not a manager any more")
+            return
+        log.error("this node stays a manager", reason=why_kept(self._config), leader=leader)
+        self._match_role()  # the manager does not start, and says why
+        epoch = epoch_of(self.agent.assignments.term) if leader is None else leader.epoch
+        while is_kept(self._config) and epoch_of(self.agent.assignments.term) <= epoch:  # noqa: ASYNC110 - a file
+            await asyncio.sleep(KEPT_POLL_S)
+        raise RenewalError("its manager's data were kept")
+
+    async def _dismiss_manager(self, leader: Progress | None) -> bool:
+        self._is_dismissing = True
+        try:
+            await self.stop_manager()
+            return await asyncio.to_thread(self._store.dismiss_manager, leader)
+        except OSError as error:
+            raise RenewalError(f"the data in {self._config.manager_dir} cannot be checked: {error}") from error
+        finally:
+            self._is_dismissing = False
 
     def renew_certificate(self) -> None:
         """Get another certificate from the managers, which the cluster's state then knows of."""
@@ -404,6 +420,8 @@ class NodeServices:
             except grpc.aio.AioRpcError as error:
                 if may_wait and error.code() != grpc.StatusCode.FAILED_PRECONDITION:
                     await self._certificates.await_demotion(NEW_ROLE_S)
+                    if self._is_dismissing:
+                        await self._certificates.await_demotion(STOP_GRACE_S + NEW_ROLE_S)
                 if self.identity.node.is_manager:
                     raise ManagerError(error.details() or error.code().name) from error
 

@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+from swarm_api._kept_data import Progress, must_keep
 from swarm_api.files.atomic_file import write_private
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
@@ -72,6 +73,16 @@ class NodeStore:
         self.forget_manager()
         for folder in (self._paths.worker_dir, self.node_dir):
             shutil.rmtree(folder, ignore_errors=True)
+
+    def dismiss_manager(self, leader: Progress | None) -> bool:
+        """Remove the data of a stopped manager that this leader has demoted. False: it was behind, so they are kept.
+
+        Raises OSError.
+        """
+        if must_keep(self._paths, leader):
+            return False
+        self.forget_manager()
+        return True
 
     def forget_manager(self) -> None:
         """Remove the data of the manager that ran here."""

@@ -82,6 +82,7 @@ class RaftStatus(NamedTuple):
     match_index: Mapping[str, int]  # as leader: the last entry that each member has on disk
     leader_silence_s: float  # since a leader was last heard; 0 on the leader itself
     removed: bool  # from the cluster, as a member with a newer membership says
+    removed_at: int  # the index of that membership
     superseded: bool  # the cluster was restored or recovered without this member, as one of a later epoch says
     journal_error: str  # why the journal cannot be written; empty while it can
     snapshot_error: str  # why the log cannot be compacted; empty while it can
@@ -357,6 +358,7 @@ class Replica:
             match_index={peer: core.match_index(peer) for peer in membership.members if core.is_leader},
             leader_silence_s=silence_s,
             removed=core.transport.removed,
+            removed_at=core.transport.removed_at,
             superseded=core.transport.superseded,
             journal_error=core.journal.problem,
             snapshot_error=core.snapshots.last_error or self._job_problem,
