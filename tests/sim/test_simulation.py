@@ -107,3 +107,12 @@ def test_histories_with_a_copied_manager_hold() -> None:
     done = simulate("--seeds", "3", "--copies")
     assert done.returncode == 0, done.stdout + done.stderr
     assert happened(done)["links of copies refused"]
+
+
+@pytest.mark.long
+def test_histories_in_which_managers_return_empty_hold() -> None:
+    done = simulate("--seeds", "6", "--lives")
+    assert done.returncode == 0, done.stdout + done.stderr
+    counts = happened(done)
+    assert counts["returns under the old id"]
+    assert not [what for what in counts if what.startswith("former life")]

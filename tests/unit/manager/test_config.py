@@ -1,5 +1,6 @@
 """What a manager is given: settings, addresses, the node's file, and its list of members."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from swarm_manager.config import (
 )
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import InitialMembers, delete_raft_data, load_members, save_members
-from swarm_manager.raft.config import Member
+from swarm_manager.raft.config import LOG_START, LogPosition, Member
 
 
 def test_the_manager_s_own_settings(tmp_path: Path) -> None:
@@ -61,3 +62,24 @@ def test_a_manager_that_lost_its_list_of_members_does_not_start_a_cluster_of_its
         load_members(settings)
     delete_raft_data(settings)
     assert load_members(settings) is None
+
+
+def test_the_join_point_is_a_key_that_earlier_releases_neither_write_nor_need(tmp_path: Path) -> None:
+    settings = Settings(state_dir=tmp_path)
+    initial = InitialMembers((Member("m1", "10.0.0.1:2378"),), joining=True, join_point=LogPosition(3, 40))
+    save_members(settings, initial)
+    assert load_members(settings) == initial
+    stored = json.loads(settings.members_file.read_text())
+    del stored["join_point"]
+    assert stored == {"joining": True, "members": [["m1", "10.0.0.1:2378", True]]}
+    settings.members_file.write_text(json.dumps(stored))
+    assert load_members(settings) == InitialMembers(initial.members, joining=True, join_point=LOG_START)
+
+
+@pytest.mark.parametrize("join_point", [None, 7, [3], ["three", 40], [3, None]])
+def test_a_damaged_join_point_is_refused(tmp_path: Path, join_point: object) -> None:
+    settings = Settings(state_dir=tmp_path)
+    settings.manager_dir.mkdir()
+    settings.members_file.write_text(json.dumps({"joining": True, "members": [], "join_point": join_point}))
+    with pytest.raises(StartError, match="cannot be read"):
+        load_members(settings)
