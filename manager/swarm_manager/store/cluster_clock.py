@@ -27,6 +27,7 @@ _APPROACH_DIVISOR = 100
 #: Smaller differences of wall clocks are not worth a warning, or another look at the schedules.
 STEP_NS = 2 * SECOND_NS
 _STEP_IS_NEWS_NS = 3600 * SECOND_NS
+_LONGEST_LAG_NS = 60 * SECOND_NS
 _SAMPLES = 3
 
 
@@ -72,6 +73,7 @@ class ClusterClock:
         self._now_ns = wall_ns()
         self._read_at_ns = monotonic_ns()
         self._leads = False
+        self._may_lag = False
         self._compared_ahead_ns = 0
         self._step: Step | None = None
         self._nodes: dict[str, deque[int]] = {}
@@ -92,9 +94,13 @@ class ClusterClock:
         if not self._leads:
             self._set(state.clock_ns)
 
-    def lead(self, state: Snapshot, *, rested: bool) -> None:
-        """This manager leads from now on.  `rested`: it cannot know how long ago the last entry was committed."""
-        self._leads, self._step = True, None
+    def lead(self, state: Snapshot, *, rested: bool, may_lag: bool = False) -> None:
+        """This manager leads from now on.
+
+        `rested`: it cannot know how long ago the last entry was committed.  `may_lag`: it may have applied that entry
+        seconds late, which looks like a wall clock that is ahead of the last leader's.
+        """
+        self._leads, self._step, self._may_lag = True, None, may_lag
         self._compared_ahead_ns = state.wall_ahead_ns
         self._nodes = {}
         if rested:
@@ -111,7 +117,8 @@ class ClusterClock:
         reading = self.read()
         forward_ns = reading.wall_ahead_ns - self._compared_ahead_ns
         self._compared_ahead_ns = reading.wall_ahead_ns
-        if abs(forward_ns) < STEP_NS:
+        is_lag, self._may_lag = self._may_lag and 0 < forward_ns < _LONGEST_LAG_NS, False
+        if abs(forward_ns) < STEP_NS or is_lag:
             return None
         self._step = Step(reading.now_ns, forward_ns)
         return self._step

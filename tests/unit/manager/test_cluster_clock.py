@@ -140,6 +140,17 @@ def test_a_new_leader_whose_clock_differs_is_reported() -> None:
     assert step is not None and step.forward_s == 3600
 
 
+@pytest.mark.parametrize(("late_s", "is_reported"), [(5, False), (3600, True)])
+def test_an_entry_that_a_slow_disk_has_delayed_is_not_blamed_on_the_clock(late_s, is_reported):
+    machine = Machine()
+    before = state(BEGIN_NS + machine.up_ns - late_s * SECOND_NS)
+    machine.clock.follow(before)
+    machine.clock.lead(before, rested=False, may_lag=True)
+    assert (machine.clock.new_step() is not None) == is_reported
+    machine.error_ns += 5 * SECOND_NS
+    assert machine.clock.new_step() is not None
+
+
 def test_a_node_whose_clock_differs_is_reported_but_not_one_whose_message_came_late() -> None:
     machine = Machine()
     txn = Transaction(Snapshot())
