@@ -55,6 +55,13 @@ def test_a_slow_disk_is_named_but_is_no_problem():
     assert cluster.reader.problems == []
 
 
+def test_a_slow_disk_is_still_named_when_the_timeout_is_long_enough():
+    members = [member(name, election_timeout_s=5, slow_sync_s=0.7) for name in ("n1", "n2", "n3")]
+    notices = notices_of(seen(*members))
+    assert [notice.node_id for notice in notices] == ["n1", "n2", "n3"]
+    assert "election" not in notices[0].reason + notices[0].remedy.action
+
+
 def test_a_lone_manager_is_advised_no_timeout():
     (notice,) = notices_of(seen(member("n1", slow_sync_s=0.7)))
     assert "election_timeout" not in notice.remedy.action

@@ -32,16 +32,18 @@ def notices(view: View, members: Sequence[Health]) -> Iterator[Problem]:
 def _slow_disk(view: View, node_id: str, report: ManagerReport, *, has_elections: bool) -> Problem:
     name = view.name_of_node(node_id)
     remedy = Remedy(action=f"Take other work off that disk of {name}, or move the folder to a faster one.")
-    advised_s = math.ceil(_SYNCS_OF_AN_ELECTION * report.slow_sync_s)
-    if has_elections and advised_s <= _LONGEST_ADVISED_S:
-        remedy.action += f' If it stays this slow, set election_timeout = "{advised_s}s" {_WHERE}.'
-    effect = "Changes are slow, and the managers may lose their leader." if has_elections else "Changes are slow."
+    election_s = _SYNCS_OF_AN_ELECTION * report.slow_sync_s
+    is_unstable = has_elections and election_s > report.election_timeout_s
+    if is_unstable and election_s <= _LONGEST_ADVISED_S:
+        remedy.action += f' If it stays this slow, set election_timeout = "{math.ceil(election_s)}s" {_WHERE}.'
+    reason = f"A recent sync in {report.data_folder} has taken {report.slow_sync_s:.1f} s, and changes wait for syncs."
+    if is_unstable:
+        reason += f" With an election timeout of {report.election_timeout_s:g} s, the managers may lose their leader."
     return Problem(
         kind="slow_disk",
         severity=SEVERITY_WARNING,
         title=f"The disk of manager {name} is slow",
-        reason=f"A recent sync in {report.data_folder} has taken {report.slow_sync_s:.1f} s, which is longer than the "
-        f"election timeout of {report.election_timeout_s:g} s. {effect}",
+        reason=reason,
         remedy=remedy,
         node_id=node_id,
     )
