@@ -27,6 +27,9 @@ class Callers(Protocol):
     def ask_for_calls(self, within_s: float) -> bool:
         """Return whether all that follow have called within that time, and ask those that have not."""
 
+    async def until_closed(self) -> None:
+        """Return when a manager that follows cannot call this one."""
+
 
 class ClosedLeader:
     """Outlives the terms, so that a manager that wins again does not hand over again at once."""
@@ -44,6 +47,7 @@ class ClosedLeader:
     async def run(self, _term: int) -> None:
         """Check until cancelled."""
         while True:
+            await self._callers.until_closed()
             await self.hand_over_if_closed()
             await asyncio.sleep(until_next(_INTERVAL_S))
 

@@ -1,15 +1,17 @@
 """The managers call each other's API ports, and swap what Raft's messages do not tell.
 
 Theory of operation
-    Each manager calls each other one every few seconds, and more often while something is wrong.  Request and answer
-    both carry a report, so a manager behind a firewall still learns that the others cannot call it, and they learn what
-    it knows.  The reports live in memory, since they matter most when nothing can be committed.
+    Request and answer both carry a report, so a manager behind a firewall still learns that the others cannot call it,
+    and they learn what it knows.  The reports live in memory, since they matter most when nothing can be committed.
+
+    A call costs as much as an idle manager's whole second.  So at rest, each manager calls just one other in a period.
+    While it has news or something is wrong, it calls all of them every second.
 
     A call fails only by its timeout: any answer, also the refusal of a manager of 0.6, shows an open port.  It counts
     only while Raft's link to that manager is up, so a manager that is dead or restarts is not closed.
 
     A path that loses full packets lets no report through in either direction.  A manager that has lost all others in
-    this way, while Raft still works, takes it that they cannot call it.
+    this way, while Raft still works and it has asked them to call, takes it that they cannot.
 """
 
 import asyncio
@@ -26,17 +28,16 @@ from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_manager.core.cluster.api_ports import is_closed
 from swarm_manager.errors import DeniedError
-from swarm_manager.pace import until_next
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.managers import api_address, health, unready_s
 
-PERIOD_S = 5.0
-TROUBLED_PERIOD_S = 1.0
+PERIOD_S = 10.0
 CALL_TIMEOUT_S = 1.5
 MAX_FAILURES = 3  # in a row: a busy manager misses one
-_FORGOTTEN_AFTER_S = 3 * PERIOD_S
+_EAGER_S = 3.0  # after the last news, so that one lost call does not lose them
+_KEPT_S = 15.0  # the report of a manager without a link; one whose Raft is stalled goes on sending
 _ASK_EVERY_S = 0.25
 _PADDING = bytes(10_000)  # more than a jumbo frame
 _EXCHANGE = "/swarm.v1.ManagerReports/ExchangeReports"
@@ -73,7 +74,7 @@ class _Peer:
 
 
 class ReportExchange:
-    """The ManagerReports service, and the loop that calls it on the other managers."""
+    """The ManagerReports service, and the calls to it on the other managers."""
 
     def __init__(
         self,
@@ -81,14 +82,20 @@ class ReportExchange:
         call: Call,
         own_report: Callable[[], ManagerReport],
         clock: Callable[[], float] = time.monotonic,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
         """`own_report` returns a new report with this manager's disk and settings."""
         self._store = store
         self._call = call
         self._own_report = own_report
         self._clock = clock
+        self._wall_clock = wall_clock
         self._peers: dict[str, _Peer] = {}
         self._calls = BackgroundTasks()
+        self._turn = 0
+        self._eager_until = -math.inf
+        self._told_slow_sync_s = 0.0
+        self._is_closed = asyncio.Event()
 
     async def ExchangeReports(self, request: ExchangeReportsRequest) -> ExchangeReportsResponse:
         """Take another manager's report, and answer with this one's."""
@@ -103,23 +110,35 @@ class ReportExchange:
             self._start_call(member)
         return ExchangeReportsResponse(report=self._report(), padding=_PADDING)
 
-    async def run(self) -> None:
-        """Call the other managers until cancelled."""
-        try:
-            while True:
-                self.call_all()
-                await asyncio.sleep(until_next(TROUBLED_PERIOD_S if self._is_troubled() else PERIOD_S))
-        finally:
-            await self._calls.cancel()
-
-    def call_all(self) -> None:
-        """Start a call to each manager that has a link, or that has answered lately: its Raft may be stalled."""
-        members = self._others()
-        self._peers = {member.node_id: self._peer(member) for member in members}
-        for member in members:
-            if member.reachable or self._has_reported(self._peer(member)):
-                self._start_call(member)
+    def call_when_due(self) -> None:
+        """Start the calls that are due.  To be called once a second."""
+        now, slow_sync_s = self._clock(), self._own_report().slow_sync_s
+        if slow_sync_s != self._told_slow_sync_s or self._is_troubled():
+            self._told_slow_sync_s, self._eager_until = slow_sync_s, now + _EAGER_S
+        turn = int(self._wall_clock() // PERIOD_S)  # the same on all managers
+        if now >= self._eager_until and turn == self._turn:
+            return
+        self._turn = turn
+        others = self._others()
+        self._peers = {member.node_id: self._peer(member) for member in others}
+        linked = [member for member in others if member.reachable]
+        for member in linked if now < self._eager_until else self._in_turn(linked):
+            self._start_call(member)
         self._publish()
+
+    def _in_turn(self, linked: list[MemberStatus]) -> list[MemberStatus]:
+        """Return the one to call now.  All go round in the same order, so each manager is called in each period."""
+        own_id = self._store.raft.node_id
+        ring = sorted(linked, key=lambda member: (member.node_id < own_id, member.node_id))
+        return [ring[self._turn % len(ring)]] if ring else []
+
+    async def until_closed(self) -> None:
+        """Return when a manager that follows cannot call this one."""
+        await self._is_closed.wait()
+
+    async def close(self) -> None:
+        """End the calls under way."""
+        await self._calls.cancel()
 
     def ask_for_calls(self, within_s: float) -> bool:
         """Return whether all managers that follow have called within that time, and ask those that have not.
@@ -143,14 +162,14 @@ class ReportExchange:
     def _peer(self, member: MemberStatus) -> _Peer:
         return self._peers.setdefault(member.node_id, _Peer())
 
-    def _has_reported(self, peer: _Peer) -> bool:
-        return self._clock() - peer.reported_at < _FORGOTTEN_AFTER_S
-
     def _is_troubled(self) -> bool:
-        members = health(self._store.raft)
-        reports = [member.report for member in members if member.report is not None]
-        has_faults = any(report.cannot_call or report.behind_s for report in reports)
-        return has_faults or not all(member.is_reachable for member in members)
+        """Return whether a manager has just come back or does not follow, or some call fails."""
+        raft = self._store.raft
+        for member in raft.members.values():
+            is_new = 0 < member.linked_s < _EAGER_S
+            if is_new or (raft.leads and member.behind_s) or (member.report is not None and member.report.cannot_call):
+                return True
+        return False
 
     # ----------------------------------------------------------------------------------------- calling
 
@@ -202,19 +221,25 @@ class ReportExchange:
 
     def _publish(self) -> None:
         own_id = self._store.raft.node_id
-        recent = {key: peer.report for key, peer in self._peers.items() if self._has_reported(peer)}
+        recent = {member.node_id: self._peer(member).report for member in self._others() if self._is_current(member)}
         reports = {key: report for key, report in recent.items() if report is not None}
         reports |= {node_id: ManagerReport(cannot_call=[own_id]) for node_id in self._lost_both_ways()}
         self._store.note_reports({**reports, own_id: self._report()})
-        self._store.stand_back(stands_back=is_closed(health(self._store.raft), own_id))
+        if is_closed(health(self._store.raft), own_id):
+            self._is_closed.set()
+        else:
+            self._is_closed.clear()
+        self._store.stand_back(stands_back=self._is_closed.is_set())
+
+    def _is_current(self, member: MemberStatus) -> bool:
+        return bool(member.reachable) or self._clock() - self._peer(member).reported_at < _KEPT_S
 
     def _lost_both_ways(self) -> list[str]:
-        """Return the linked voters if none of them can be called or calls, though all did before."""
+        """Return the linked voters if none of them can be called, or has called since it was asked to."""
         linked = [member for member in self._others() if member.voter and member.reachable]
-        called_by = self._clock() - PERIOD_S - CALL_TIMEOUT_S
         for member in linked:
             peer = self._peer(member)
-            if peer.report is None or peer.called_at > called_by or not self._cannot_call(member):
+            if peer.called_at >= peer.asked_at or not self._cannot_call(member):
                 return []
         return [member.node_id for member in linked]
 

@@ -9,7 +9,7 @@ from swarm_api.raft_pb2 import ExchangeReportsRequest, ManagerReport
 from swarm_manager.core.cluster.api_ports import failed_calls
 from swarm_manager.errors import DeniedError
 from swarm_manager.leader.closed_leader import HAND_OVER_EVERY_S, MAX_DOUBT_S, ClosedLeader
-from swarm_manager.membership.report_exchange import MAX_FAILURES, ReportExchange
+from swarm_manager.membership.report_exchange import MAX_FAILURES, PERIOD_S, ReportExchange
 from swarm_manager.rpc.auth import MANAGER, Caller, set_caller
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.managers import health
@@ -23,8 +23,12 @@ class Manager:
     def __init__(self, node_id, site):
         self.node_id, self.site = node_id, site
         self.reports, self.stands_back, self.transfers = {}, False, 0
-        self.exchange = ReportExchange(self, self._call, ManagerReport, lambda: site.now_s)
+        self.slow_sync_s = 0.0
+        self.exchange = ReportExchange(self, self._call, self._own_report, lambda: site.now_s, lambda: site.now_s)
         self.leader = ClosedLeader(self, self, self.exchange, lambda: site.now_s)
+
+    def _own_report(self):
+        return ManagerReport(slow_sync_s=self.slow_sync_s)
 
     @property
     def raft(self):
@@ -42,6 +46,7 @@ class Manager:
 
     async def _call(self, member, request):
         path = (self.node_id, member.node_id)
+        self.site.calls.append(path)
         if path in self.site.closed:
             raise TimeoutError
         if self.site.timeouts.get(path):
@@ -56,7 +61,7 @@ class Manager:
 class Site:
     def __init__(self):
         self.now_s = 1000.0
-        self.closed, self.timeouts = set(), {}
+        self.closed, self.timeouts, self.calls = set(), {}, []
         self.members = {name: MemberStatus(name, "", voter=True, reachable=True, linked_s=100.0) for name in NAMES}
         self.managers = {name: Manager(name, self) for name in NAMES}
         self.first = self.managers["m1"]
@@ -68,11 +73,11 @@ class Site:
         for _ in range(5):
             await asyncio.sleep(0)
 
-    async def run(self, rounds=3):
-        for _ in range(rounds):
-            self.now_s += 5
+    async def run(self, seconds=30):
+        for _ in range(seconds):
+            self.now_s += 1
             for manager in self.managers.values():
-                manager.exchange.call_all()
+                manager.exchange.call_when_due()
             await self.settle()
 
     def closed_as_seen_by(self, name):
@@ -102,8 +107,32 @@ async def test_every_manager_knows_of_a_closed_port_until_it_opens(site):
 
 async def test_a_busy_manager_that_misses_some_calls_is_not_closed(site):
     site.timeouts["m1", "m2"] = MAX_FAILURES - 1
+    while site.timeouts["m1", "m2"]:
+        await site.run(1)
+        assert site.closed_as_seen_by("m1") == {}
+
+
+async def test_at_rest_each_manager_is_called_once_in_a_period_and_by_all_in_turn(site):
+    site.calls.clear()
+    await site.run(round(PERIOD_S))
+    assert sorted(called for _, called in site.calls) == list(NAMES)
+    await site.run(round(PERIOD_S))
+    assert sorted(site.calls) == list(permutations(NAMES, 2))
+
+
+async def test_a_slow_disk_is_told_to_all_at_once(site):
+    site.managers["m3"].slow_sync_s = 0.7
     await site.run(1)
-    assert site.closed_as_seen_by("m1") == {}
+    assert [manager.reports["m3"].slow_sync_s for manager in site.managers.values()] == [0.7] * 3
+
+
+async def test_a_manager_that_restarts_behind_a_firewall_is_called_at_once(site):
+    site.close_port("m2")
+    site.members["m2"] = replace(site.members["m2"], linked_s=2.0)
+    await site.run(1)
+    site.members["m2"] = replace(site.members["m2"], linked_s=7.0)
+    await site.run(1)
+    assert site.closed_as_seen_by("m1") == {"m2": ["m1", "m3"]}
 
 
 @pytest.mark.parametrize("state", [{"reachable": False, "linked_s": 0.0}, {"linked_s": 2.0}, {"voter": False}])
@@ -137,8 +166,10 @@ async def test_a_closed_leader_hands_over_once_a_minute(site):
 async def test_a_path_that_carries_no_call_either_way_is_blamed_on_the_manager_that_lost_all(site, name, transfers):
     site.closed |= {path for path in permutations(NAMES, 2) if name in path}
     await site.run()
+    site.first.leader.may_blame_nodes()
+    await site.run(1)
     await site.first.leader.hand_over_if_closed()
-    assert site.standing_back() == [name]
+    assert site.closed_as_seen_by("m3")[name]
     assert site.first.transfers == transfers
 
 
@@ -166,13 +197,16 @@ async def test_a_leader_that_no_one_calls_back_blames_nodes_only_after_it_could_
 async def test_no_call_is_awaited_from_a_manager_that_does_not_follow(site, state):
     site.members["m3"] = replace(site.members["m3"], **state)
     site.closed.add(("m3", "m1"))
-    await site.run(1)
+    site.now_s += 3
+    site.first.leader.may_blame_nodes()
+    await site.settle()
     assert site.first.leader.may_blame_nodes()
 
 
 async def test_managers_of_0_6_are_neither_closed_nor_awaited(site):
     del site.managers["m2"], site.managers["m3"]
     await site.run()
+    site.now_s += 3
     assert site.closed_as_seen_by("m1") == {}
     assert site.first.leader.may_blame_nodes()
 

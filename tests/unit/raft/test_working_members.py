@@ -22,7 +22,7 @@ class Measured:
             if writes:
                 write(self.lab, self.first, b"%d" % self.first.core.commit_index)
             wait_s(self.lab, 0.25)
-            behind_s = self._lag.measure(frozenset(member.node_id for member in self.others))
+            behind_s = self._lag.measure(self.lab.members, self.first.core.responding())
         return behind_s
 
 
@@ -66,7 +66,7 @@ def test_a_member_that_has_not_acknowledged_in_this_term_does_not_follow():
     first.core.leadership_transfer.submit(successor.node_id, lab.clock.now + 5)
     run_until(lab, lambda: successor.core.is_ready)
     assert full.node_id in successor.core.responding()
-    assert list(FollowerLag(successor.core).measure(frozenset({first.node_id, full.node_id}))) == [full.node_id]
+    assert list(FollowerLag(successor.core).measure(lab.members, successor.core.responding())) == [full.node_id]
 
 
 @pytest.mark.parametrize("place", [0, 1])

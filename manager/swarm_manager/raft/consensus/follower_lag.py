@@ -5,18 +5,18 @@ rejects every entry.  A member follows while it has acknowledged recently, in th
 moment ago.  That moment is a time and no number of entries, because a busy leader commits thousands in a round trip.
 """
 
-from dataclasses import dataclass
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from swarm_manager.raft.consensus.context import RaftContext
 
 _LEAST_S = 0.001  # for a member that does not follow, since 0 means that it does
 
 
-@dataclass(frozen=True, slots=True)
-class _Mark:
+class _Mark(NamedTuple):
     """The commit index that a member is to reach next."""
 
-    index: int
+    commit_index: int
     set_at: float
     in_step_at: float  # the member holds all that was committed until then
 
@@ -29,26 +29,25 @@ class FollowerLag:
         self._term = 0
         self._marks: dict[str, _Mark] = {}
 
-    def measure(self, peers: frozenset[str]) -> dict[str, float]:
-        """Return those of the other members that do not follow, each with the seconds since it last did."""
-        raft, now = self._raft, self._raft.now()
-        earlier = self._marks if raft.term == self._term else {}
-        first = _Mark(raft.commit_index, now, now)
-        acknowledging = {peer for peer in raft.responding() if raft.match_index(peer)}
-        self._term = raft.term
-        self._marks = {peer: earlier.get(peer, first) for peer in peers}
+    def measure(self, members: Iterable[str], responding: frozenset[str]) -> dict[str, float]:
+        """Return the members that do not follow, each with the seconds since it last did."""
+        raft, now, term = self._raft, self._raft.now(), self._raft.term
+        earlier = self._marks if term == self._term else {}
+        in_step = _Mark(raft.commit_index, now, now)
+        self._term, self._marks = term, {}
         behind_s = {}
-        for peer in peers:
-            if peer in acknowledging:
-                self._advance(peer, now)
-            lag_s = now - self._marks[peer].in_step_at
-            if peer not in acknowledging or lag_s > raft.config.leader_fallback_s:
-                behind_s[peer] = max(lag_s, _LEAST_S)
+        for peer in members:
+            if peer == raft.node_id:
+                continue
+            held = raft.match_index(peer) if peer in responding else 0
+            mark = self._marks[peer] = _advanced(earlier.get(peer, in_step), held, in_step)
+            if not held or now - mark.in_step_at > raft.config.leader_fallback_s:
+                behind_s[peer] = max(now - mark.in_step_at, _LEAST_S)
         return behind_s
 
-    def _advance(self, peer: str, now: float) -> None:
-        mark, held, committed = self._marks[peer], self._raft.match_index(peer), self._raft.commit_index
-        if held >= committed:
-            self._marks[peer] = _Mark(committed, now, in_step_at=now)
-        elif held >= mark.index:
-            self._marks[peer] = _Mark(committed, now, in_step_at=mark.set_at)
+
+def _advanced(mark: _Mark, held: int, in_step: _Mark) -> _Mark:
+    """Return the next mark of a member that holds the log up to this index."""
+    if held >= in_step.commit_index:
+        return in_step
+    return in_step._replace(in_step_at=mark.set_at) if held >= mark.commit_index else mark

@@ -309,6 +309,11 @@ class Replica:
             return status._replace(stalled_s=age_s)
         return status._replace(stalled_s=age_s, is_leader=False, leader_id="", behind_s={})
 
+    @property
+    def stalls_in_s(self) -> float:
+        """The seconds until this member counts as stalled, unless its tick ends before; negative while it does."""
+        return min(self._ticked_at - time.monotonic(), 0.0) + self._stalled_after_s
+
     def on_leadership(self, callback: Callable[[bool, int], None]) -> None:
         """Call back (may act as leader, term) on the Raft thread at every change; register before `start`."""
         self._core.on_leadership(callback)
@@ -338,7 +343,7 @@ class Replica:
     def _read_status(self) -> RaftStatus:
         core = self._core
         membership = core.journal.membership
-        others = frozenset(membership.members) - {core.node_id}
+        responding = core.responding() if core.is_leader else frozenset()
         silence_s = 0.0 if core.is_leader else core.now() - core.pre_vote.heard_at
         return RaftStatus(
             node_id=core.node_id,
@@ -354,7 +359,7 @@ class Replica:
             connected=core.transport.connected,
             certificates=self._links.certificates(),
             unreachable_s={peer: core.transport.unreachable_s(peer) for peer in membership.members},
-            responding=core.responding() if core.is_leader else frozenset(),
+            responding=responding,
             match_index={peer: core.match_index(peer) for peer in membership.members if core.is_leader},
             leader_silence_s=silence_s,
             removed=core.transport.removed,
@@ -364,7 +369,7 @@ class Replica:
             snapshot_error=core.snapshots.last_error or self._job_problem,
             longest_tick_s=self._longest_tick_s,
             linked_s={peer: core.now() - core.linked_at(peer) for peer in core.transport.connected},
-            behind_s=self._follower_lag.measure(others) if core.is_leader else {},
+            behind_s=self._follower_lag.measure(membership.members, responding) if core.is_leader else {},
         )
 
 
