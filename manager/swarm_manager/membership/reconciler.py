@@ -5,6 +5,7 @@ itself: it transfers leadership, and its successor does it.
 """
 
 import structlog
+from swarm_api.dispatcher_pb2 import ManagerPeer
 from swarm_api.kinds import CLUSTER, NODE
 from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeRole
@@ -17,7 +18,7 @@ from swarm_manager.membership.pinned_keys import pinned
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Membership, Store
-from swarm_manager.store.managers import api_address, unlinked_managers
+from swarm_manager.store.managers import api_address, peers, unlinked_managers
 from swarm_manager.store.subscriptions import Subscription
 
 _log = structlog.get_logger("managers")
@@ -40,6 +41,7 @@ class ManagerReconciler:
         self._store = store
         self._membership = membership
         self._sessions = sessions
+        self._told: list[ManagerPeer] = []
 
     async def run(self, term: int) -> None:
         """Reconcile until cancelled."""
@@ -50,17 +52,24 @@ class ManagerReconciler:
         return _managers.of(self._store.snapshot), self._store.snapshot.cluster
 
     async def _keep_reconciling(self, changes: Subscription, term: int) -> None:
-        members: set[str] = set()
         while True:
-            members |= self._store.raft.members.keys()
+            self._tell_nodes()
             for node_id in self._members_to_remove():
                 await self._remove(node_id)
-            earlier, members = members, set(self._store.raft.members)
-            self._sessions.wake(earlier - members)  # removed here or by their own request, they may become workers now
+                self._tell_nodes()
             await self._correct_nodes(term)
             await self._pin_keys(term)
             intervals = _INTERVALS_AT_REST if self._is_at_rest() else 1
             await changes.wait(until_next(intervals * _INTERVAL_S))
+
+    def _tell_nodes(self) -> None:
+        """Wake the sessions when Raft's members have changed, which changes no object of the state.
+
+        Every node is sent the managers' addresses, and a manager that was removed may become a worker now.
+        """
+        told, self._told = self._told, peers(self._store.raft)
+        if told != self._told:
+            self._sessions.wake_all()
 
     def _is_at_rest(self) -> bool:
         """Say whether no manager is joining, leaving or away."""
