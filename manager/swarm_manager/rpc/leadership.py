@@ -63,7 +63,10 @@ class StoreLeadership:
             own = self._store.snapshot.name_of_node(raft.node_id)
             return NotLeaderError(
                 f"Manager {own} has been stuck for {raft.stalled_s:.0f} s, most likely in a write to its disk",
-                Remedy(action=f"Ask another manager, and check the disk of {own}."),
+                Remedy(
+                    action=f"Ask another manager, and check the disk of {own}.",
+                    cli=f"ask another manager, and check the disk of {own}",
+                ),
             )
         if self._hears_leader(raft):
             leader = self._store.snapshot.name_of_node(raft.leader_id)

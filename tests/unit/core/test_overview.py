@@ -231,6 +231,13 @@ def test_a_join_token_is_advised_only_while_the_other_managers_can_take_it(ended
     assert f"swarm-cli rejoin {advice}" in warnings.node_warnings(view, members, cluster.now_ns)["n1"]
 
 
+@pytest.mark.parametrize(("silence_of_n3_s", "is_advised"), [(0, True), (30, False)])
+def test_replacing_a_manager_is_advised_only_with_a_quorum(silence_of_n3_s: float, is_advised: bool) -> None:
+    cluster = Watched()
+    members = [Health("n1", True, 0), Health("n2", True, 30), Health("n3", True, silence_of_n3_s)]
+    assert ("promote" in warnings.node_warnings(cluster.snapshot, members, cluster.now_ns)["n2"]) == is_advised
+
+
 def test_a_network_problem_marks_its_node() -> None:
     cluster = Watched()
     node = copy_of(cluster.snapshot.nodes["n1"])

@@ -84,3 +84,8 @@ def test_a_known_leader_is_never_denied() -> None:
 def test_no_firewall_is_blamed_for_a_leader_that_raft_has_lost_too() -> None:
     leadership = StoreLeadership(Seen(leader_id="m2", leads=False, members=three(reachable=False)))
     assert "m1 cannot reach m2 and m3" in str(leadership.uncallable_leader())
+
+
+def test_a_stuck_manager_says_what_to_do() -> None:
+    why = StoreLeadership(Seen(leader_id="", leads=False, stalled_s=4.0)).no_leader()
+    assert str(why).endswith("its disk; ask another manager, and check the disk of m1")

@@ -130,6 +130,8 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
     silent = {member.node_id: member.unreachable_s for member in missing if not is_linked(member)}
     behind = {member.node_id: member.unreachable_s for member in missing if is_linked(member)}
     calls = failed_calls(members)
+    voters = [member for member in members if member.voter]
+    has_quorum = sum(member.is_reachable for member in voters) >= quorum_of(len(voters))
     encrypts = _encrypts(view)
     for node in view.nodes.values():
         is_ready = node.status.state == NodeState.NODE_STATE_READY
@@ -143,7 +145,7 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
             ("log_drain", _about_log_drain(node) if is_ready else ""),
             ("manager_stopped", _about_stopped_manager(node) if is_ready else ""),
             ("web_port", node.description.web_problem if is_ready and node.manager_address else ""),
-            ("manager_unreachable", _about_silence(silent[node.id]) if node.id in silent else ""),
+            ("manager_unreachable", _about_silence(silent.get(node.id, 0.0), has_quorum=has_quorum)),
             ("manager_behind", _about_lag(node, behind[node.id]) if node.id in behind else ""),
             ("manager_port", _about_calls(view, node, calls)),
         ]
@@ -177,11 +179,13 @@ def _about_log_drain(node: Node) -> str:
     return problem and f"{problem}: see 'swarm-cli cluster log-drain status'."
 
 
-def _about_silence(unreachable_s: float) -> str:
-    return (
-        f"Its manager has been unreachable for {duration(unreachable_s)}: bring it back, or replace it (promote "
-        "another node, then demote this one)."
-    )
+def _about_silence(unreachable_s: float, *, has_quorum: bool) -> str:
+    if not unreachable_s:
+        return ""
+    remedy = "bring it back"
+    if has_quorum:
+        remedy += ", or replace it (promote another node, then demote this one)"
+    return f"Its manager has been unreachable for {duration(unreachable_s)}: {remedy}."
 
 
 def is_linked(member: Health) -> bool:
