@@ -5,6 +5,7 @@
     loss        a share of the packets to and from a host is lost
     filter      certain packets between hosts are lost, as in a cloud's firewall or on a narrow path
     full disk   what writes to a host's /var/lib/raftswarm gets ENOSPC
+    stall       a host's syncs do not return, and report no error
 
 Partition, loss and filter are rules on the switch, in one nftables table (`bridge faults`) that `heal` throws away.
 They do not use netem, which many kernels of small machines lack. Delay is in distance.py.
@@ -29,6 +30,13 @@ add chain bridge faults between {{ type filter hook forward priority 2; }}
 flush chain bridge faults {chain}
 """
 FILLER = Path("/var/lib/raftswarm/.filler")
+_STALLING_SYNCS = """
+#include <sys/syscall.h>
+#include <unistd.h>
+static int held(long call, int file) { while (!access(FLAG, F_OK)) usleep(50000); return syscall(call, file); }
+int fsync(int file) { return held(SYS_fsync, file); }
+int fdatasync(int file) { return held(SYS_fdatasync, file); }
+"""
 
 
 def partition(switch: Switch, groups: Sequence[Sequence[Host]], *, one_way: bool = False) -> None:
@@ -100,6 +108,27 @@ def fill_disk(host: Host) -> None:
 def free_disk(host: Host) -> None:
     """Take away what `fill_disk` wrote."""
     host.run(["rm", "-f", FILLER])
+
+
+def make_syncs_stallable(host: Host) -> None:
+    """Preload a library for `stall_syncs` into all programs that start on the host from now on, also after a boot."""
+    library = host.folder / "stalling_syncs.so"
+    flag = f'-DFLAG="{_stall_flag(host)}"'
+    run(["gcc", "-shared", "-fPIC", flag, "-o", library, "-xc", "-"], stdin=_STALLING_SYNCS)
+    host.run(["tee", "/etc/ld.so.preload"], stdin=f"{library}\n")
+
+
+def stall_syncs(host: Host) -> None:
+    """Hold the syncs of the host's daemons until `resume_syncs`. The engine bypasses the C library, and goes on."""
+    _stall_flag(host).touch()
+
+
+def resume_syncs(host: Host) -> None:
+    _stall_flag(host).unlink(missing_ok=True)
+
+
+def _stall_flag(host: Host) -> Path:
+    return host.folder / "syncs_stall"
 
 
 def _drop(chain: str, source: Host, target: Host) -> str:

@@ -19,6 +19,7 @@ ALONE = {
 SIDE_BY_SIDE = {
     "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
     "upgrade": "scripts/soak upgrade",
+    "operator": "SOAK_SEED=1 SOAK_ROUNDS=2 scripts/soak operator",
     "ssh": "scripts/soak ssh -k upgrade_of_five",
     "week": "SOAK_SEED=1 scripts/soak week",
     "disaster": "SOAK_SEED=1 scripts/soak disaster",

@@ -9,4 +9,5 @@ schedule.py       the faults of a seed, printed and replayable
 faults.py         what each kind of fault does, and how it is healed
 judge.py          from what was recorded to a verdict
 run.py            one run, from boot to verdict
+operating/        whole nodes instead, whose operator changes the managers
 """
