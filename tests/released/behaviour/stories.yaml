@@ -514,3 +514,75 @@ rebuilt:
     timeout 60 sh -c 'until [ $(docker ps -q -f name=^rebuilt | wc -l) = 2 ]; do sleep 0.5; done'  => running rebuilt; sh served
     swarm-cli node rm n2
     swarm-cli down  => running rebuilt
+
+# The container has changed a file that the user changes too, and the user deletes another.
+set-aside:
+  since: "0.6"
+  files:
+    set-aside/compose.yaml: *whole-project
+    set-aside/.gitignore: local.conf
+    set-aside/local.conf: first
+    set-aside/site.conf: first
+    set-aside/unused.conf: first
+    commit: *commit
+  lines: |
+    git init set-aside && sh commit set-aside Begin
+    swarm-cli up -f set-aside/compose.yaml  => inside set-aside sh -c 'grep . *.conf'
+    swarm-cli exec set-aside_web sh -c 'echo written > site.conf'
+    timeout 60 sh -c 'until swarm-cli volume ls -q | grep ^set-aside > volume; do sleep 0.5; done'
+    echo second > set-aside/site.conf && rm set-aside/unused.conf set-aside/local.conf && sh commit set-aside Change
+    swarm-cli up -f set-aside/compose.yaml --dry-run  => printed site.conf unused.conf
+    swarm-cli up -f set-aside/compose.yaml # a conflict  => inside set-aside sh -c 'grep . *.conf'
+    swarm-cli up -f set-aside/compose.yaml --overwrite-files  => inside set-aside sh -c 'grep . *.conf'
+    swarm-cli up -f set-aside/compose.yaml --overwrite-files=/app/local.conf  => inside set-aside sh -c 'grep . *.conf'
+    swarm-cli volume backup --removed $(cat volume) aside.tar.gz  => tar -tf aside.tar.gz | grep -o '[a-z]*\.conf$' | sort
+    swarm-cli down -f set-aside/compose.yaml --volumes  => running set-aside
+    swarm-cli volume rm $(cat volume)  => volumes set-aside
+
+# The folder is too large for a deploy, so it is uploaded. That takes a client whose path no node has.
+uploaded:
+  since: "0.6"
+  files:
+    compose.yaml: |
+      services:
+        db:
+          image: busybox:local
+          command: httpd -f
+          stop_signal: SIGKILL
+          volumes: ["./data:/data"]
+          deploy: {update_config: {monitor: 100ms}}
+    data/edition: first
+    elsewhere: |
+      unshare --mount sh -ec 'mount --bind . /mnt; cd /mnt; exec "$@"' - "$@"
+  lines: |
+    head -c 21M /dev/zero > data/table
+    sh elsewhere swarm-cli up -p uploaded  => inside uploaded sh -c 'cat /data/edition; wc -c < /data/table'
+    echo second > data/edition
+    sh elsewhere swarm-cli up -p uploaded # changed  => inside uploaded cat /data/edition
+    sh elsewhere swarm-cli up -p uploaded --overwrite-files=/data  => inside uploaded cat /data/edition
+    swarm-cli stack rm uploaded  => running uploaded
+
+settings:
+  since: "0.6"
+  needs: [git server]
+  files:
+    git/work/compose.yaml: |
+      services:
+        web:
+          image: busybox:local
+          command: httpd -f
+          stop_signal: SIGKILL
+          environment: {WORDS: "${COLOUR:-plain} ${SIZE}", COMMIT: "${RAFTSWARM_COMMIT}"}
+          deploy: {update_config: {monitor: 100ms}}
+    commit: *commit
+  lines: |
+    sh commit git/work Begin && git -C git/work push ../shop.git main
+    swarm-cli secret create settings_token git/token
+    swarm-cli stack follow settings $(cat git/url) --secret settings_token -e COLOUR=red -e SIZE=small  => inside settings env | grep -c COMMIT=$(git -C git/work rev-parse HEAD)
+    swarm-cli stack follow settings -e SIZE=large  => inside settings env | grep WORDS
+    swarm-cli stack follow settings --env-rm COLOUR  => inside settings env | grep WORDS
+    sed -i s/SIZE/SHAPE/ git/work/compose.yaml && sh commit git/work Reshape && git -C git/work push ../shop.git main
+    swarm-cli stack sync settings # lacks a variable  => inside settings env | grep WORDS
+    swarm-cli stack follow settings --overwrite  => inside settings env | grep WORDS
+    swarm-cli stack unfollow settings
+    swarm-cli stack rm settings  => running settings
