@@ -14,7 +14,7 @@ from tests.released.documents import losses, shape, time_shift
 from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
 from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
 from tests.released.site import ALERT_PATHS, FOLDER, TARGET, Site
-from tests.released.studio import GREETING, WIKI_FILES, Studio
+from tests.released.studio import GREETING, NOTES_FILES, NOTES_SET_ASIDE, WIKI_FILES, Studio
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -121,6 +121,8 @@ def test_a_nodes_folder_opens(
     if studio:
         assert_blog_follows(sample, studio)
         assert_wiki_merges(sample, studio)
+    if studio and Release.of(release) >= Release(0, 6):
+        assert_notes_go_back(sample, studio)
     assert_works(sample, had_page=site is not None)
     if studio:
         assert_wiki_deletes(studio)
@@ -220,6 +222,16 @@ def assert_wiki_deletes(studio: Studio) -> None:
     del expected["app/unused.py"]
     studio.deploy_wiki("rm app/unused.py")
     assert studio.wiki_files() == expected
+
+
+def assert_notes_go_back(sample: Sample, studio: Studio) -> None:
+    """What the release has set aside can be saved, and a rollback puts it back, also before the upgrade ends."""
+    sample.swarm.wait(lambda: studio.notes_files() == NOTES_FILES, "the notes' files", 60)
+    assert studio.notes_set_aside() == NOTES_SET_ASIDE
+    sample.run("stack rollback notes")
+    returned = {f"app/{path}": text for path, text in NOTES_SET_ASIDE.items()}
+    assert studio.notes_files() == NOTES_FILES | returned | {"app/main.py": "first"}
+    assert studio.notes_list_format() == 2
 
 
 def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:

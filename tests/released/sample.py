@@ -73,6 +73,7 @@ STORED = (
     "stack ls",
     "stack history shop",
     "stack history blog",
+    "stack history notes",
     "stack follow blog",
     "volume ls",
     "user ls",

@@ -1,7 +1,8 @@
 """The part of the sample that begins with 0.5: a followed repository, autoscaling, and a project's writable folders.
 
 The stack `blog` follows the repository and is autoscaled. The stack `wiki` has a folder that its container has written,
-and one that it has not. The repository, the project and the node's volumes for both folders are kept in the folder of
+and one that it has not. From 0.6 on, the stack `notes` comes from a checkout of git, and a deploy has set files aside
+in its written folder. The repository, the projects and the node's volumes for their folders are kept in the folder of
 `site.py`, whose backup target and certificate this part uses.
 """
 
@@ -24,8 +25,21 @@ WIKI_FILES = {
     "app/settings/copied.conf": "by the container",
     "theme/site.css": "first",
 }
+#: The files of the notes' container in a record, and those that their second release has set aside.
+NOTES_FILES = {
+    "app/main.py": "second",
+    "app/settings.conf": "second",
+    "app/local.conf": "first",
+    "app/archive/index": "second",
+}
+NOTES_SET_ASIDE = {
+    "unused.py": "first",
+    "settings.conf": "by the container",
+    "archive/index": "first",
+}
 _FOLDER = f"{FOLDER}/studio"
 _VOLUMES = "/var/lib/docker/volumes"
+_PRINT_TEXTS = "-type f ! -name '.raftswarm*' ! -name '*.bin' -exec grep -H '' {} +"
 _GIT_PORT = "8443"
 _GIT = "git -C git/blog -c user.name=Ann -c user.email=ann@example.com"
 _BLOG = f"""
@@ -72,6 +86,30 @@ echo second | tee app/main.py app/pages/home.txt
 echo by the container > app/settings/copied.conf
 sed -i 's|target: /app|&, x-backup: {schedule: "0 3 29 2 *"}|' compose.yaml
 """
+_NOTES = f"""
+services:
+  web:
+    image: {IMAGE}
+    command: httpd -f
+    stop_signal: SIGKILL
+    deploy: {{update_config: {{monitor: 100ms}}}}
+    volumes: [./app:/app]
+"""
+#: Git ignores `local.conf` and `archive`, which is too large for a deploy and so is uploaded.
+_FIRST_NOTES = f"""
+mkdir -p notes/app/archive
+cd notes
+echo {shlex.quote(_NOTES)} > compose.yaml
+printf 'local.conf\\narchive/\\n' > .gitignore
+echo first | tee app/main.py app/unused.py app/settings.conf app/local.conf app/archive/index
+head -c 21M /dev/zero > app/archive/zeros.bin
+git init
+git add --all
+"""
+_SECOND_NOTES = """
+git rm --force app/unused.py
+echo second | tee app/main.py app/settings.conf app/archive/index
+"""
 
 
 class Studio:
@@ -86,6 +124,7 @@ class Studio:
         self._shell(_INPUTS)
         self._make_blog()
         self._make_wiki()
+        self._make_notes()
 
     def serve_repository(self) -> None:
         """Start the git server, and have the host trust it."""
@@ -110,13 +149,33 @@ class Studio:
 
     def wiki_files(self) -> dict[str, str]:
         """Return the text of each file in both folders, without Raftswarm's own."""
-        found = self._inside("wiki_web", "find app theme -name '.raftswarm*' -prune -o -type f -exec grep -H '' {} +")
-        return dict(line.split(":", 1) for line in found.splitlines())
+        return _texts(self._inside("wiki_web", f"find app theme {_PRINT_TEXTS}"))
+
+    def deploy_notes(self, edits: str = "", flags: str = "") -> None:
+        """Run a script in the checkout of the notes, and deploy that."""
+        self._shell(f"cd notes; {edits}")
+        # A large folder is uploaded only if no node has its path, so the client sees the checkout elsewhere.
+        self._shell(f"unshare --mount sh -ec 'mount --bind notes /mnt; cd /mnt; swarm-cli up -p notes {flags}'")
+
+    def notes_files(self) -> dict[str, str]:
+        """Return the text of each file in the notes' folder, without Raftswarm's own."""
+        return _texts(self._inside("notes_web", f"find app {_PRINT_TEXTS}"))
+
+    def notes_set_aside(self) -> dict[str, str]:
+        """Return the text of each file that `volume backup --removed` gets back, whichever deploy has set it aside."""
+        (volume,) = self._written_volumes("notes")
+        self._sample.run(f"volume backup --removed --force {volume} /run/aside.tar.gz")
+        found = self._shell(f"cd $(mktemp -d); tar -xf /run/aside.tar.gz; find */ {_PRINT_TEXTS}")
+        return {path.partition("/")[2]: text for path, text in _texts(found).items()}
+
+    def notes_list_format(self) -> int:
+        """Return the format of the notes' `.raftswarm-sent`."""
+        return json.loads(self._inside("notes_web", "cat app/.raftswarm-sent"))["format"]
 
     def save_volumes(self) -> None:
-        """Keep the wiki's volumes with what the node has put next to their files, and with times in nanoseconds."""
-        self._shell("docker volume inspect $(docker volume ls -q --filter name=^wiki_) > volumes.json")
-        self._shell(f"cd {_VOLUMES}; tar --format=posix -cf {_FOLDER}/volumes.tar wiki_*")
+        """Keep the projects' volumes with what the node has put next to their files, and with times in nanoseconds."""
+        self._shell("docker volume inspect $(docker volume ls -q -f name=^wiki_ -f name=^notes_) > volumes.json")
+        self._shell(f"cd {_VOLUMES}; tar --format=posix -cf {_FOLDER}/volumes.tar wiki_* notes_*")
 
     def unpack_volumes(self) -> None:
         """Give the host's engine the saved volumes."""
@@ -135,13 +194,22 @@ class Studio:
     def _make_wiki(self) -> None:
         self.deploy_wiki()
         self._inside("wiki_web", _CONTAINER_WRITES)
-        self._sample.swarm.wait(lambda: bool(self._written_volumes()), "the report of the writes", 120)
+        self._sample.swarm.wait(lambda: bool(self._written_volumes("wiki")), "the report of the writes", 120)
         self.deploy_wiki(_SECOND_RELEASE)
         assert self.wiki_files() == WIKI_FILES, self.wiki_files()
-        self._sample.swarm.cli("backups", "run", *self._written_volumes())
+        self._sample.swarm.cli("backups", "run", *self._written_volumes("wiki"))
 
-    def _written_volumes(self) -> list[str]:
-        return [name for name in self._sample.run("volume ls -q").split() if name.startswith("wiki_")]
+    def _make_notes(self) -> None:
+        self._shell(_FIRST_NOTES)
+        self.deploy_notes()
+        self._inside("notes_web", "echo by the container > app/settings.conf")
+        self._sample.swarm.wait(lambda: bool(self._written_volumes("notes")), "the report of the write", 120)
+        self.deploy_notes(_SECOND_NOTES, "--overwrite-files=/app/settings.conf --overwrite-files=/app/archive")
+        assert self.notes_files() == NOTES_FILES, self.notes_files()
+        assert self.notes_set_aside() == NOTES_SET_ASIDE, self.notes_set_aside()
+
+    def _written_volumes(self, stack: str) -> list[str]:
+        return [name for name in self._sample.run("volume ls -q").split() if name.startswith(f"{stack}_")]
 
     def _inside(self, service: str, script: str) -> str:
         container = f'"$(docker ps -q --filter name=^{service} | head -1)"'
@@ -149,3 +217,7 @@ class Studio:
 
     def _shell(self, script: str) -> str:
         return self._host.run(["env", "-C", _FOLDER, "sh", "-ec", script]).stdout
+
+
+def _texts(found: str) -> dict[str, str]:
+    return dict(line.split(":", 1) for line in found.splitlines())
