@@ -85,51 +85,51 @@ def founder_on_its_old_snapshot(*, knows_join_point: bool) -> tuple[Story, SimMe
     Also returns the index of its removal.
     """
     story = Story(1, knows_join_point=knows_join_point)
-    lab, founder = story.lab, story.leader
-    story.done(core(founder).membership_changes.submit_add(Member("m1", ADDRESS, voter=False), lab.clock.now + 5))
-    write(lab, founder, b"second")
-    core(founder).compact()
-    run_until(lab, lambda: core(founder).snapshots.last_index)
-    lab.crash(founder, power=False)  # a restart drops the log before the snapshot
+    lab, original = story.lab, story.leader
+    story.done(core(original).membership_changes.submit_add(Member("m1", ADDRESS, voter=False), lab.clock.now + 5))
+    write(lab, original, b"second")
+    core(original).compact()
+    run_until(lab, lambda: core(original).snapshots.last_index)
+    lab.crash(original, power=False)  # a restart drops the log before the snapshot
     leader(lab)
     successor = story.add_voter("m1")
     story.add_voter("m2")
-    story.done(core(founder).leadership_transfer.submit(successor.node_id, lab.clock.now + 5))
+    story.done(core(original).leadership_transfer.submit(successor.node_id, lab.clock.now + 5))
     run_until(lab, lambda: core(successor).is_ready)
     story.leader = successor
     write(lab, successor, b"precious")
-    removed_at = story.remove(founder)
-    founder = story.join("m0")
-    run_until(lab, lambda: core(founder).snapshots.last_index)
-    story.set_apart(founder)
-    assert core(founder).journal.membership.voters == {"m0"}
-    return story, founder, removed_at
+    removed_at = story.remove(original)
+    original = story.join("m0")
+    run_until(lab, lambda: core(original).snapshots.last_index)
+    story.set_apart(original)
+    assert core(original).journal.membership.voters == {"m0"}
+    return story, original, removed_at
 
 
 def check_the_first_manager_does_not_elect_itself_on_its_old_snapshot(*, knows_join_point: bool) -> None:
-    story, founder, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    story, original, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
     wait_s(story.lab, MANY_ELECTIONS_S)
-    assert not core(founder).is_leader
-    story.lab.crash(founder, power=True)
-    run_until(story.lab, lambda: founder.core)
+    assert not core(original).is_leader
+    story.lab.crash(original, power=True)
+    run_until(story.lab, lambda: original.core)
     wait_s(story.lab, MANY_ELECTIONS_S)
-    assert not core(founder).is_leader, "nor after a crash"
+    assert not core(original).is_leader, "nor after a crash"
     story.lab.network.heal()
-    story.wait_until_it_votes(founder)
-    run_until(story.lab, lambda: founder.machine.content() == story.leader.machine.content())
+    story.wait_until_it_votes(original)
+    run_until(story.lab, lambda: original.machine.content() == story.leader.machine.content())
 
 
 def check_it_keeps_the_peers_that_its_old_snapshot_lacks(*, knows_join_point: bool) -> None:
-    story, founder, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
-    story.lab.crash(founder, power=False)  # it forgets whom the others' greetings have named
-    run_until(story.lab, lambda: founder.core)
-    assert core(founder).transport.allowed().keys() == {"m1", "m2"}
+    story, original, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    story.lab.crash(original, power=False)  # it forgets whom the others' greetings have named
+    run_until(story.lab, lambda: original.core)
+    assert core(original).transport.allowed().keys() == {"m1", "m2"}
 
 
 def check_it_ignores_the_removal_of_its_former_life(*, knows_join_point: bool) -> None:
     """A member that was off since that removal tells it, while its own log has reached neither."""
-    _, founder, removed_at = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
-    transport, members = core(founder).transport, (Member("m1", ADDRESS), Member("m2", ADDRESS))
+    _, original, removed_at = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    transport, members = core(original).transport, (Member("m1", ADDRESS), Member("m2", ADDRESS))
 
     def tell(index: int) -> None:
         transport.frame_received("m1", codec.encode({"type": "not_member", "index": index, "members": members}))
