@@ -5,7 +5,7 @@ from typing import Protocol
 
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.cluster.lost_quorum import locked_out, names_of, quorum_remedy
+from swarm_manager.core.cluster.lost_quorum import certificate_has_ended, locked_out, names_of, quorum_remedy
 from swarm_manager.errors import JournalFullError, NotLeaderError
 from swarm_manager.store.interface import RaftView, Store
 from swarm_manager.store.managers import api_address
@@ -79,12 +79,25 @@ class StoreLeadership:
         if address is None or not self._hears_leader(raft):
             return self.no_leader()
         own, leader = map(self._store.snapshot.name_of_node, (raft.node_id, raft.leader_id))
+        if certificate_has_ended(self._store.snapshot, raft.node_id, time.time_ns()):
+            return NotLeaderError(f"Manager {leader} leads, but refuses the certificate of {own}", self._renewal(raft))
         return NotLeaderError(
             f"Manager {leader} leads, but {own} cannot call its API at {address}",
             Remedy(
                 action=f"Check the firewalls and the MTU between {own} and {leader}.",
                 cli=f"check the firewalls and the MTU on the way, with 'swarm-cli doctor' on {leader}",
             ),
+        )
+
+    def _renewal(self, raft: RaftView) -> Remedy:
+        view = self._store.snapshot
+        voter_ids = (member.node_id for member in raft.members.values() if member.voter)
+        if ended := locked_out(view, voter_ids, time.time_ns()):
+            return quorum_remedy(view, raft.node_id, (), ended)
+        own = view.name_of_node(raft.node_id)
+        return Remedy(
+            action=f"It has ended: have {own} rejoin with a join token.",
+            cli=f"it has ended: run 'swarm-cli rejoin --token TOKEN' on {own}, with a token from another manager",
         )
 
     @staticmethod

@@ -23,6 +23,7 @@ from swarm_manager.core.cluster import warnings
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.overview.difference import difference, shown_changes, shown_whole
 from swarm_manager.core.overview.managers import Managers
+from swarm_manager.core.overview.nodes import node_row
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.overview.warnings import WORDING
 from swarm_manager.core.state.machine import Outcome
@@ -236,6 +237,15 @@ def test_replacing_a_manager_is_advised_only_with_a_quorum(silence_of_n3_s: floa
     cluster = Watched()
     members = [Health("n1", True, 0), Health("n2", True, 30), Health("n3", True, silence_of_n3_s)]
     assert ("promote" in warnings.node_warnings(cluster.snapshot, members, cluster.now_ns)["n2"]) == is_advised
+
+
+def test_a_manager_that_does_not_run_is_not_shown_as_ready() -> None:
+    cluster = Watched()
+    node = copy_of(cluster.snapshot.nodes["n1"])
+    node.description.manager_problem = "The journal is damaged."
+    view = furnished(node).snapshot
+    assert node_row(view, node, Managers(), "").judgement.state == "unreachable"
+    assert "The journal is damaged." in warnings.node_warnings(view, [], cluster.now_ns)["n1"]
 
 
 def test_a_network_problem_marks_its_node() -> None:

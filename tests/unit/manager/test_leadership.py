@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from swarm_api.objects_pb2 import Node
 from swarm_manager.errors import JournalFullError, UnavailableError
 from swarm_manager.rpc.leadership import StoreLeadership
@@ -89,3 +90,12 @@ def test_no_firewall_is_blamed_for_a_leader_that_raft_has_lost_too() -> None:
 def test_a_stuck_manager_says_what_to_do() -> None:
     why = StoreLeadership(Seen(leader_id="", leads=False, stalled_s=4.0)).no_leader()
     assert str(why).endswith("its disk; ask another manager, and check the disk of m1")
+
+
+@pytest.mark.parametrize(("ended", "advice"), [(["m1"], "--token"), (["m1", "m2", "m3"], "--from-own-data")])
+def test_no_firewall_is_blamed_for_a_certificate_that_has_ended(ended: list[str], advice: str) -> None:
+    store = Seen(leader_id="m2", leads=False, members=three(reachable=True))
+    store.put(*(Node(id=node_id, certificate_ends={"seconds": 1}) for node_id in ended))
+    why = str(StoreLeadership(store).uncallable_leader())
+    assert f"swarm-cli rejoin {advice}" in why
+    assert "firewall" not in why

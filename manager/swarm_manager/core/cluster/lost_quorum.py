@@ -20,11 +20,12 @@ def names_of(view: View, node_ids: Iterable[str]) -> str:
 def locked_out(view: View, voter_ids: Iterable[str], wall_ns: int) -> list[str]:
     """Return the managers whose certificates have ended, if the others are no quorum. Then no join token helps."""
     voters = list(voter_ids)
-    ended = [node_id for node_id in voters if _has_ended(view, node_id, wall_ns)]
+    ended = [node_id for node_id in voters if certificate_has_ended(view, node_id, wall_ns)]
     return ended if len(voters) - len(ended) < quorum_of(len(voters)) else []
 
 
-def _has_ended(view: View, node_id: str, wall_ns: int) -> bool:
+def certificate_has_ended(view: View, node_id: str, wall_ns: int) -> bool:
+    """Return whether the node's certificate has ended. Raft's links have their own, but no call gets through."""
     node = view.nodes.get(node_id)
     return node is not None and node.HasField("certificate_ends") and ns(node.certificate_ends) <= wall_ns
 

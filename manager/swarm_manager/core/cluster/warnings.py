@@ -1,7 +1,7 @@
 """Warnings about what needs a person's attention: certificates, clocks, ports, managers that do not answer."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.kinds import NETWORK
@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
 from swarm_manager.core.cluster.api_ports import FailedCalls, failed_calls
-from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, locked_out, names_of
+from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, certificate_has_ended, locked_out, names_of
 from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
@@ -129,7 +129,9 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
     missing = [member for member in members if member.unreachable_s > MIN_SILENCE_S]
     silent = {member.node_id: member.unreachable_s for member in missing if not is_linked(member)}
     behind = {member.node_id: member.unreachable_s for member in missing if is_linked(member)}
-    calls = failed_calls(members)
+    expired = {member.node_id for member in members if certificate_has_ended(view, member.node_id, now_ns)}
+    # Their calls fail whatever the firewalls do.
+    calls = failed_calls([replace(member, report=None) if member.node_id in expired else member for member in members])
     voters = [member for member in members if member.voter]
     has_quorum = sum(member.is_reachable for member in voters) >= quorum_of(len(voters))
     encrypts = _encrypts(view)
@@ -237,7 +239,7 @@ def _about_certificate(view: View, node: Node, now_ns: int, locked_out_ids: list
     if node.id in locked_out_ids:
         return f"Its certificate has ended: run '{OWN_DATA_COMMAND}' on it."
     if left_s <= 0:
-        when = ", once the managers have a quorum" if locked_out_ids else ""
+        when = ", once the managers have new ones" if locked_out_ids else ""
         return f"Its certificate has ended: run 'swarm-cli rejoin --token TOKEN' on it{when}."
     configured_ns = duration_ns(view.cluster.spec.certificate_validity) if view.cluster is not None else 0
     return overdue_warning("Its", left_s, configured_ns / 1e9 or CERTIFICATE_VALIDITY_S)

@@ -97,7 +97,7 @@ def stuck_problems(view: View) -> Iterator[Finding]:
 def _judgement(node: Node, managers: Managers, warning: str) -> Judgement:
     if (problem := _problem(node)) is not None:
         return Judgement(severity=problem.severity, state=_STATE_OF_PROBLEM[problem.kind], reason=problem.reason)
-    if node.id in managers.missing:
+    if node.id in managers.missing or node.description.manager_problem:
         severity = SEVERITY_ERROR if managers.stale_since_ns else SEVERITY_WARNING
         failure = "follow the leader" if node.id in managers.behind else "answer"
         return Judgement(severity=severity, state="unreachable", reason=f"Its manager does not {failure}.")
