@@ -79,7 +79,7 @@ def core(member: SimMember) -> RaftCore:
     return member.core
 
 
-def founder_on_its_old_snapshot(*, knows_join_point: bool) -> tuple[Story, SimMember, int]:
+def original_on_its_old_snapshot(*, knows_join_point: bool) -> tuple[Story, SimMember, int]:
     """m0 had only a learner, left, has joined again, and holds only the snapshot in which it is the only voter.
 
     Also returns the index of its removal.
@@ -107,7 +107,7 @@ def founder_on_its_old_snapshot(*, knows_join_point: bool) -> tuple[Story, SimMe
 
 
 def check_the_first_manager_does_not_elect_itself_on_its_old_snapshot(*, knows_join_point: bool) -> None:
-    story, original, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    story, original, _ = original_on_its_old_snapshot(knows_join_point=knows_join_point)
     wait_s(story.lab, MANY_ELECTIONS_S)
     assert not core(original).is_leader
     story.lab.crash(original, power=True)
@@ -120,7 +120,7 @@ def check_the_first_manager_does_not_elect_itself_on_its_old_snapshot(*, knows_j
 
 
 def check_it_keeps_the_peers_that_its_old_snapshot_lacks(*, knows_join_point: bool) -> None:
-    story, original, _ = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    story, original, _ = original_on_its_old_snapshot(knows_join_point=knows_join_point)
     story.lab.crash(original, power=False)  # it forgets whom the others' greetings have named
     run_until(story.lab, lambda: original.core)
     assert core(original).transport.allowed().keys() == {"m1", "m2"}
@@ -128,7 +128,7 @@ def check_it_keeps_the_peers_that_its_old_snapshot_lacks(*, knows_join_point: bo
 
 def check_it_ignores_the_removal_of_its_former_life(*, knows_join_point: bool) -> None:
     """A member that was off since that removal tells it, while its own log has reached neither."""
-    _, original, removed_at = founder_on_its_old_snapshot(knows_join_point=knows_join_point)
+    _, original, removed_at = original_on_its_old_snapshot(knows_join_point=knows_join_point)
     transport, members = core(original).transport, (Member("m1", ADDRESS), Member("m2", ADDRESS))
 
     def tell(index: int) -> None:
@@ -140,7 +140,7 @@ def check_it_ignores_the_removal_of_its_former_life(*, knows_join_point: bool) -
     assert transport.removed_at == removed_at + 2, "a removal after its join counts"
 
 
-def returned_beside_a_stale_peer(*, knows_join_point: bool) -> tuple[Story, SimMember, SimMember]:
+def returned_alongside_a_stale_peer(*, knows_join_point: bool) -> tuple[Story, SimMember, SimMember]:
     """Of three, one was off while another was replaced and came back empty. The two are a majority of the three."""
     story = Story(3, knows_join_point=knows_join_point)
     returning, stale = story.others
@@ -156,7 +156,7 @@ def returned_beside_a_stale_peer(*, knows_join_point: bool) -> tuple[Story, SimM
 
 
 def check_a_removed_member_that_returns_empty_gives_a_stale_peer_no_vote(*, knows_join_point: bool) -> None:
-    story, _, stale = returned_beside_a_stale_peer(knows_join_point=knows_join_point)
+    story, _, stale = returned_alongside_a_stale_peer(knows_join_point=knows_join_point)
     term = core(stale).term
     wait_s(story.lab, MANY_ELECTIONS_S)
     assert not core(stale).is_leader
@@ -165,7 +165,7 @@ def check_a_removed_member_that_returns_empty_gives_a_stale_peer_no_vote(*, know
 
 def check_nor_when_that_peer_skips_the_pre_vote(*, knows_join_point: bool) -> None:
     """As one does to whom a leader hands over."""
-    _, returning, stale = returned_beside_a_stale_peer(knows_join_point=knows_join_point)
+    _, returning, stale = returned_alongside_a_stale_peer(knows_join_point=knows_join_point)
     _, index, term = core(stale).journal.entries[-1]
     request = {"type": "request_vote", "term": term + 1, "last_log_index": index, "last_log_term": term}
     core(returning).receive(stale.node_id, request)
