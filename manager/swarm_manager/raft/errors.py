@@ -61,6 +61,10 @@ class LeadershipTransferFailed(RaftError):  # noqa: N818 - as above
 
 #: What to do about CorruptData.
 REMEDY = "this manager must join again without its data"
+TWO_HISTORIES = (
+    "Some managers have gone back to older data. To keep this manager's writes, stop the managers that lack them, "
+    "and recover the cluster here if no quorum is left. To give them up, demote this manager and promote it again"
+)
 
 
 class CorruptData(RaftError):  # noqa: N818 - as above

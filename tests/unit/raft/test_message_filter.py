@@ -169,13 +169,20 @@ def test_it_stops_before_it_replaces_what_is_committed(following: LoneMember) ->
     assert core.journal.last_index == core.commit_index
 
 
-def test_a_refusal_names_the_first_entry_that_is_not_committed(following: LoneMember) -> None:
-    """Not one less a round trip; what is committed is the same everywhere."""
+def test_it_stops_at_another_command_under_a_committed_index_and_term(following):
+    core = following.core
+    _, index, term = core.journal.entry(core.commit_index)
+    with pytest.raises(CommittedEntryLost, match="gone back to older data"):
+        following.hear_entries(index - 1, [(regular_command(b"other"), index, term)])
+
+
+def test_a_refusal_names_the_last_entry_that_is_committed(following: LoneMember) -> None:
+    """Not one less a round trip; that entry shows whether both have one history."""
     end = following.append_alone(5)
     place = {"prevLogIdx": end + 5, "prevLogTerm": OTHER_TERM}
     following.hear("append_entries", term=OTHER_TERM, seq=7, commit_index=end, entries=[], **place)
     (refusal,) = following.acks()
-    assert (refusal["reset"], refusal["next_node_idx"], refusal["seq"]) == (True, end + 1, 7)
+    assert (refusal["reset"], refusal["next_node_idx"], refusal["seq"]) == (True, end, 7)
 
 
 def test_nothing_is_acknowledged_before_it_is_on_disk(following: LoneMember) -> None:
@@ -252,7 +259,7 @@ def test_a_snapshot_older_than_the_state_is_refused_and_the_leader_learns_where_
     hear_snapshot(following, (b"\1", 3, OTHER_TERM), (b"\1", 4, OTHER_TERM))
     assert following.core.journal.entries == before
     answer = following.acks()[-1]
-    assert (answer["reset"], answer["next_node_idx"]) == (True, following.core.commit_index + 1)
+    assert (answer["reset"], answer["next_node_idx"]) == (True, following.core.commit_index)
 
 
 def test_while_a_snapshot_is_read_the_leader_is_heard_and_answered(following: LoneMember) -> None:

@@ -13,6 +13,8 @@ What upstream PySyncObj does, and what this filter does about it
            log; every chunk is answered, so that a leader does not lose its quorum by sending.
     The leader goes back one index a round trip, and spins while it has no snapshot for a follower.
         -> a follower names its commit index at once; the leader parks the follower for a tick.
+    Entries of the same index and term count as equal, but a majority that went back to old disks uses a term twice.
+        -> their commands are compared too, and a follower that returns asks for its last committed entry again.
     Votes are counted, not attributed.
         -> one per voter and term.
     Commands are forwarded between members, and big entries travel pickled.
@@ -25,7 +27,7 @@ import struct
 from swarm_manager.raft.codec import Entry, Message
 from swarm_manager.raft.consensus.context import RaftContext
 from swarm_manager.raft.consensus.pysyncobj_private import PeerNode
-from swarm_manager.raft.errors import CommittedEntryLost
+from swarm_manager.raft.errors import TWO_HISTORIES, CommittedEntryLost
 from swarm_manager.raft.storage.journal import Journal
 from swarm_manager.raft.storage.snapshot import SnapshotStore
 from swarm_manager.raft.storage.snapshot_file import Snapshot
@@ -91,7 +93,8 @@ class MessageFilter:
         raft = self._raft
         index = message["next_node_idx"]
         if message["reset"]:
-            index = min(index, max(raft.commit_index, raft.applied_index) + 1)
+            committed = max(raft.commit_index, raft.applied_index)
+            index = min(index, max(committed, self._journal.first_index + 1))  # the leader names the entry before it
         if message["success"] and self._ack_limit is not None:
             index = min(index, self._ack_limit)
         ack = {**message, "term": raft.term, "seq": self._answering, "next_node_idx": index}
@@ -222,15 +225,15 @@ class MessageFilter:
         log = self._journal
         known = 0
         while known < len(entries):
-            held = log.entry(previous + 1 + known)
-            if held is None or held[2] != entries[known][2]:
+            if not log.holds(entries[known]):
                 break
             known += 1
         verified = previous + known
         if known < len(entries):
             committed = max(self._raft.commit_index, self._raft.applied_index)
             if verified < min(committed, log.last_index):
-                raise CommittedEntryLost(f"the leader replaces entry {verified + 1}, but {committed} is committed")
+                replaced = f"the leader replaces entry {verified + 1}, but {committed} is committed"
+                raise CommittedEntryLost(f"{replaced}. {TWO_HISTORIES}")
             return {**message, **self._previous(verified), "entries": entries[known:]}
         commit = min(message["commit_index"], max(verified, self._raft.commit_index))
         self._ack_limit = verified + 1

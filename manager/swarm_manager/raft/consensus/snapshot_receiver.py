@@ -158,9 +158,8 @@ class SnapshotReceiver:
             raise CorruptData(f"the state machine cannot read the snapshot of {received.peer}") from received.error
         if self._term_changed(received) or not journal.healthy:
             return False
-        _, index, term = received.snapshot.last
-        held = journal.entry(index)
-        if held is not None and held[2] == term:  # our log covers it: keep what we acknowledged after it
+        _, index, _ = received.snapshot.last
+        if journal.holds(received.snapshot.last):  # our log covers it: keep what we acknowledged after it
             raft.confirm_snapshot(received.peer, received.message, index)
             return False
         if index <= max(raft.commit_index, raft.applied_index) or self._snapshots.writing:

@@ -93,6 +93,12 @@ class Journal:
         place = index - self.entries[0][1]
         return self.entries[place] if 0 <= place < len(self.entries) else None
 
+    def holds(self, entry: Entry) -> bool:
+        """Whether the log has this very entry, with the same term and command."""
+        command, index, term = entry
+        held = self.entry(index)
+        return held is not None and held[2] == term and held[0] == command
+
     def entries_after(self, index: int, limit: int) -> list[Entry]:
         """Up to `limit` entries that follow this log index."""
         place = index + 1 - self.first_index
