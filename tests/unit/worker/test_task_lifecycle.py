@@ -398,6 +398,13 @@ class TestNewSessions:
         story.happens(events.TasksAssigned({"t1": make_task(state=TaskState.TASK_STATE_RUNNING)}, 9, repeat=True))
         assert story.reports == []
 
+    def test_a_recovered_cluster_learns_that_a_task_has_ended_which_it_still_wants(self):
+        story = Story().brought_up(make_task())
+        story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN, state=TaskState.TASK_STATE_FAILED))
+        story.reports.clear()
+        story.happens(events.TasksAssigned({"t1": make_task(state=TaskState.TASK_STATE_RUNNING)}, 9, repeat=True))
+        assert story.states == ["failed"]
+
     def test_the_desired_state_never_goes_back(self) -> None:
         story = Story().brought_up(make_task())
         story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN))

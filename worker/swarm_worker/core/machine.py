@@ -88,6 +88,9 @@ class Machine:
         self._context.confirmed = self._context.confirmed or event.confirmed
         for task in event.tasks.values():
             self._assign(task, event)
+            # Also if the assignment was not taken: a recovered cluster may want a task that has ended since.
+            if event.repeat and self.records[task.id].state > task.status.state:
+                self.records[task.id].report()
         if event.confirmed:
             for task_id, record in self.records.items():
                 if record.assigned and task_id not in event.tasks:
@@ -121,8 +124,6 @@ class Machine:
             record.state, record.message, record.err = task.status.state, task.status.message, task.status.err
             record.unhealthy = task.status.unhealthy
             record.unready = False
-        if event.repeat and record.state > task.status.state:
-            record.report()
 
     def _new_record(self, task: Task, generation: int) -> TaskRecord:
         status = task.status
