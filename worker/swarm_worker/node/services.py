@@ -69,6 +69,7 @@ NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
 MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine loads Python's modules for long
 KEPT_POLL_S = 1.0  # for a person to decide about the data of a manager that are kept
 LAST_REPORTS_S = 2.0
+_READY_POLL_S = 0.5
 MANAGER_POLL_S = 2.0  # for why the manager does not run
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
 _DRAIN = node_readings_pb2.DESCRIPTOR.services_by_name["NodeDrain"]
@@ -431,7 +432,8 @@ class NodeServices:
             return
         try:
             async with asyncio.timeout(MANAGER_START_S), self._open_to_own_manager() as channel:
-                await channel.channel_ready()
+                while self.identity.node.is_manager and not await _becomes_ready(channel):
+                    pass  # a former manager of a restored cluster becomes a worker instead
         except TimeoutError:
             log.warning("the manager does not accept commands yet", state=self.manager_state)
 
@@ -478,3 +480,12 @@ class NodeServices:
             self._session_task.cancel()
         await self.agent.leave_networks()
         return drained
+
+
+async def _becomes_ready(channel: grpc.aio.Channel) -> bool:
+    """Return whether the channel connects within a moment."""
+    try:
+        await asyncio.wait_for(channel.channel_ready(), _READY_POLL_S)
+    except TimeoutError:
+        return False
+    return True
