@@ -5,13 +5,15 @@ import contextlib
 import threading
 
 import pytest
+from swarm_api.defaults import ELECTION_TIMEOUT_S
+from swarm_api.raft_pb2 import ManagerReport
 from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials
 from swarm_manager.ca import pki
 from swarm_manager.core.state.machine import Committed
 from swarm_manager.errors import NotLeaderError, OutcomeUnknownError
 from swarm_manager.raft.config import Member, RaftConfig
-from swarm_manager.raft.consensus.replica import Replica
+from swarm_manager.raft.consensus.replica import STALLED_AFTER_S, Replica
 from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.storage.disk import LocalDisk
 from swarm_manager.raft.storage.measured_disk import REMEMBERED_S, MeasuredDisk, SyncTimes
@@ -52,13 +54,15 @@ async def until(condition):
 
 
 @contextlib.asynccontextmanager
-async def stores_of(folder, count, stall):
+async def stores_of(folder, count, stall, first_timeout_s=ELECTION_TIMEOUT_S):
     ca = pki.create_ca("c1", identity.utc_now())
     members = tuple(Member(f"m{port}", f"127.0.0.1:{port}") for port in api_ports(count))
     stores = [ReplicatedStore() for _ in members]
     async with contextlib.AsyncExitStack() as stack:
         for member, store in zip(members, stores, strict=True):
             config = RaftConfig(member.node_id, member.address, member.address, "c1", members)
+            if store is stores[0]:
+                config = config.with_election_timeout(first_timeout_s)
             disk = MeasuredDisk(LocalDisk(folder / member.node_id), stall)
             replica = Replica(config, store.machine, identity_of(member.node_id, ca), disk=disk)
             store.attach(replica)
@@ -97,11 +101,24 @@ async def test_a_lone_manager_waits_for_its_disk_and_still_answers_reads(tmp_pat
         store = await until(lambda: leading(stores))
         stall.over.clear()
         write = asyncio.create_task(store.propose(creation(service("s1")).change_set))
+        await asyncio.sleep(0)
+        assert "s1" not in (await store.read()).services
         await until(lambda: store.raft.stalled_s > 3.2)  # past the deadline of a write
         assert leading(stores) is store
-        assert "s1" not in (await store.read()).services
         stall.over.set()
         assert isinstance(await write, Committed)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("others_timeout_s", "is_sooner"), [(20, False), (ELECTION_TIMEOUT_S, True)])
+async def test_a_patient_manager_counts_as_stalled_as_soon_as_another_may_replace_it(
+    tmp_path, others_timeout_s, is_sooner
+):
+    async with stores_of(tmp_path, 2, Stall(), first_timeout_s=20) as (patient, other):
+        other_id = other.raft.node_id
+        await until(lambda: patient.raft.members[other_id].reachable)
+        patient.note_reports({other_id: ManagerReport(election_timeout_s=others_timeout_s)})
+        assert (patient._raft.stalls_in_s <= STALLED_AFTER_S) == is_sooner
 
 
 def test_a_slow_sync_is_known_while_it_lasts_and_for_a_while_after():

@@ -186,6 +186,10 @@ class Replica:
         """Lead only if no other member can, or compete for the leadership again.  A leader still leads."""
         self._core.stand_back(stands_back=stands_back)
 
+    def expect_elections_after(self, timeout_s: float) -> None:
+        """Note the shortest election timeout of the other voters: so soon, one may replace this member if it stalls."""
+        self._stalled_after_s = STALLED_AFTER_S + slack_of(min(timeout_s, self._core.config.election_min_s))
+
     def stop(self) -> None:
         """Stop taking part; pending requests fail with NotLeader or OutcomeUnknown.  Idempotent."""
         if self._stopping.is_set():
