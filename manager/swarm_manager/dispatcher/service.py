@@ -34,7 +34,7 @@ from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.states import is_restarting
-from swarm_api.types_pb2 import NODE_STATE_READY, PreviewLeaveRequest, PreviewLeaveResponse
+from swarm_api.types_pb2 import NODE_STATE_READY, PreviewLeaveRequest, PreviewLeaveResponse, Remedy
 
 from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
@@ -71,6 +71,22 @@ class AskLeaderError(RefusedError):
     def __init__(self, leader_address: str | None) -> None:
         super().__init__("This manager does not lead; ask the leader." if leader_address else "It knows no leader.")
         self.trailing = ((LEADER_ADDRESS, leader_address),) if leader_address else ()
+
+
+def _refuse_later_term(nodes_term: int, own_term: int) -> None:
+    """Refuse a node that would take no orders from this leader, so that its attempts do not keep it ready.
+
+    The leader has just confirmed that it leads.  So a later term of its epoch means that the managers have lost data.
+    """
+    if nodes_term > own_term and epoch_of(nodes_term) == epoch_of(own_term):
+        raise RefusedError(
+            "The managers have gone back to older data, and this node has had orders from a later leader",
+            Remedy(
+                action="To go on from the older data, recover the cluster on its leader.",
+                cli="to go on from the older data, run 'swarm-cli recover --force-new-cluster --even-with-quorum' on "
+                "the leader",
+            ),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +133,7 @@ class DispatcherRpcs:
         """Wait for the node's turn, check its request, and return the node."""
         await self._admission.wait_for_turn()
         self._refuse_unless_leading()
+        _refuse_later_term(request.term, self._sessions.term or 0)
         refuse_description(request.description, request.address)
         shorten_texts(request)
         node = self._store.snapshot.nodes.get(node_id)

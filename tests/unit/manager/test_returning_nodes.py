@@ -18,7 +18,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import AskLeaderError, DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import Tunnels
-from swarm_manager.errors import NotFoundError, UnavailableError
+from swarm_manager.errors import NotFoundError, RefusedError, UnavailableError
 from swarm_manager.leader import planner_loop
 from swarm_manager.rpc.auth import WORKER, Caller, set_caller
 from swarm_manager.rpc.leadership import StoreLeadership
@@ -103,6 +103,13 @@ async def scene() -> AsyncIterator[Scene]:
 async def test_an_unchanged_node_costs_no_assignment_no_status_and_no_write(scene: Scene) -> None:
     first = await scene.connect("n1")
     assert (list(first.set), asks_for_all_statuses(first), scene.store.proposed) == ([], False, [])
+
+
+async def test_a_node_that_has_followed_a_later_leader_gets_no_session_but_the_way_out(scene):
+    set_caller(Caller(WORKER, "n1"))
+    with pytest.raises(RefusedError, match=r"gone back to older data.*recover --force-new-cluster"):
+        await anext(scene.rpcs.Session(SessionRequest(term=3)))
+    assert not scene.sessions.is_connected("n1")
 
 
 async def test_a_daemon_that_awaits_its_first_message_is_heard_by_its_boot_id(scene):
