@@ -10,6 +10,7 @@ from swarm_manager.store.interface import MemberStatus, RaftView
 # No calls are forwarded to a leader that has been silent for this long: an election is overdue, and pre-vote keeps the
 # old leader's name until another is elected.
 LEADER_SILENT_AFTER_S = 1.5
+_LONGEST_LAG_S = 1e9  # no leader reports more, and it could not be shown as a date
 
 
 def view_of(status: RaftStatus, reports: Mapping[str, ManagerReport], slack_s: float) -> RaftView:
@@ -52,4 +53,5 @@ def _reported_lags(report: ManagerReport | None, term: int, linked_s: Mapping[st
     """Return the members that the leader misses.  Its report may be older than the link of one that has returned."""
     if report is None or report.leads_in_term != term:
         return {}
-    return {node_id: min(lag_s, linked_s.get(node_id, lag_s)) for node_id, lag_s in report.behind_s.items()}
+    lags_s = {node_id: lag_s for node_id, lag_s in report.behind_s.items() if 0 < lag_s < _LONGEST_LAG_S}
+    return {node_id: min(lag_s, linked_s.get(node_id, lag_s)) for node_id, lag_s in lags_s.items()}

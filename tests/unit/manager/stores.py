@@ -56,6 +56,12 @@ class MemoryStore:
         view = RaftView("m1", leader, self.leads, self.term, index, index, self.members)
         return replace(view, snapshot_error=self.snapshot_error)
 
+    def note_reports(self, reports):
+        self.members |= {key: replace(self.members[key], report=reports[key]) for key in reports.keys() & self.members}
+
+    def stand_back(self, *, stands_back):
+        """It has no rival."""
+
     async def read(self) -> Snapshot:
         return self._snapshot
 

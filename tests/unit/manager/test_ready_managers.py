@@ -54,6 +54,12 @@ def test_a_report_of_an_earlier_term_counts_for_nothing():
     assert unready(view("m2", {"m1": ManagerReport(leads_in_term=1, behind_s={"m3": 30.0})})) == {}
 
 
+@pytest.mark.parametrize("lag_s", [-1.0, 1e300, float("nan")])
+def test_a_lag_that_cannot_be_counts_for_nothing(lag_s):
+    raft = view("m2", {"m1": ManagerReport(leads_in_term=2, behind_s={"m3": lag_s})})
+    assert raft.members["m3"].behind_s == 0
+
+
 def test_a_report_says_nothing_of_the_time_before_a_manager_returned():
     reports = {"m1": ManagerReport(leads_in_term=2, behind_s={"m3": 30.0})}
     assert unready(view("m2", reports, linked_s=1.0)) == {"m3": 1.0}
