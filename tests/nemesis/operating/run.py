@@ -26,6 +26,8 @@ def play(bed: Testbed, steps: Sequence[Step], previous: Build | None = None) -> 
         for host in hosts[::2]:
             previous.install(host)
     site = Site(bed, hosts)
+    if previous:
+        site.excused_warnings = {"clock"}  # a leader of 0.6 blames its clock for an entry that a stalled sync delayed
     try:
         with writing(hosts, site.ledger):
             _play(site, Operator(site, reuses_ids=not previous), steps)
