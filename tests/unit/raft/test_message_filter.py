@@ -176,6 +176,17 @@ def test_it_stops_at_another_command_under_a_committed_index_and_term(following)
         following.hear_entries(index - 1, [(regular_command(b"other"), index, term)])
 
 
+def test_on_a_new_link_it_compares_its_last_committed_entry_even_if_the_logs_look_alike(following):
+    core, end = following.core, following.core.commit_index
+    core.transport.linked_at[following.peers[0]] = core.now()
+    following.hear_entries(end, [(regular_command(b"new"), end + 1, core.term)])
+    (refusal,) = following.acks()
+    assert (refusal["reset"], refusal["next_node_idx"], core.journal.last_index) == (True, end, end)
+    following.hear_entries(end - 1, following.held(end, end))
+    following.hear_entries(end, [(regular_command(b"new"), end + 1, core.term)])
+    assert core.journal.last_index == end + 1
+
+
 def test_a_refusal_names_the_last_entry_that_is_committed(following: LoneMember) -> None:
     """Not one less a round trip; that entry shows whether both have one history."""
     end = following.append_alone(5)

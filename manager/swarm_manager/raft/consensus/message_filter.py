@@ -14,7 +14,7 @@ What upstream PySyncObj does, and what this filter does about it
     The leader goes back one index a round trip, and spins while it has no snapshot for a follower.
         -> a follower names its commit index at once; the leader parks the follower for a tick.
     Entries of the same index and term count as equal, but a majority that went back to old disks uses a term twice.
-        -> their commands are compared too, and a follower that returns asks for its last committed entry again.
+        -> their commands are compared too, and on a new link a follower asks for its last committed entry again.
     Votes are counted, not attributed.
         -> one per voter and term.
     Commands are forwarded between members, and big entries travel pickled.
@@ -22,6 +22,7 @@ What upstream PySyncObj does, and what this filter does about it
 """
 
 import logging
+import math
 import struct
 
 from swarm_manager.raft.codec import Entry, Message
@@ -53,6 +54,7 @@ class MessageFilter:
         self._acks: list[tuple[str, Message]] = []
         self._acknowledged: tuple[str, int, int] | None = None  # to the leader, in the term, up to the index
         self._unanswered = 0  # heartbeats since then
+        self._compared_at = -math.inf  # when a leader last went back to this member's last committed entry
         self._votes: set[str] = set()
         self._votes_term = 0
         self._parked: set[str] = set()
@@ -93,12 +95,15 @@ class MessageFilter:
         raft = self._raft
         index = message["next_node_idx"]
         if message["reset"]:
-            committed = max(raft.commit_index, raft.applied_index)
-            index = min(index, max(committed, self._journal.first_index + 1))  # the leader names the entry before it
+            index = min(index, self._first_to_compare())
         if message["success"] and self._ack_limit is not None:
             index = min(index, self._ack_limit)
         ack = {**message, "term": raft.term, "seq": self._answering, "next_node_idx": index}
         self._acks.append((peer, ack))
+
+    def _first_to_compare(self) -> int:
+        """Return the last committed entry, if the log also has the one before it, which the leader names."""
+        return max(self._raft.commit_index, self._raft.applied_index, self._journal.first_index + 1)
 
     def release_acks(self) -> None:
         """Make everything durable, then send the acknowledgements of it."""
@@ -200,7 +205,8 @@ class MessageFilter:
             raft.postpone_election()
             return
         self._answering = message["seq"]
-        if kind == "append_entries" and not raft.is_installing_snapshot:
+        has_entries = kind == "append_entries" and not raft.is_installing_snapshot
+        if has_entries and not self._must_compare(peer, message["prevLogIdx"]):
             self._incoming_entries(peer, message)
             return
         # To PySyncObj it is a heartbeat that says nothing about what is committed.
@@ -208,7 +214,14 @@ class MessageFilter:
         if kind == "snapshot_chunk":
             self._answer(peer, reset=not raft.receive_snapshot_chunk(peer, message))
         elif kind == "append_entries":
-            self._answer(peer, reset=False)
+            self._answer(peer, reset=has_entries)
+
+    def _must_compare(self, peer: str, previous: int | None) -> bool:
+        """Return whether the leader has yet to show, since its link came up, that it has what is committed here."""
+        if previous is not None and previous >= self._first_to_compare():
+            return self._raft.linked_at(peer) > self._compared_at
+        self._compared_at = self._raft.now()
+        return False
 
     def _incoming_entries(self, peer: str, message: Message) -> None:
         if message["entries"]:
@@ -259,13 +272,13 @@ class MessageFilter:
 
     def confirm_snapshot(self, peer: str, message: Message, index: int) -> None:
         """The leader's snapshot ends at this entry of our log, so everything up to there is as the leader has it."""
-        self._answering = message["seq"]
+        self._answering, self._compared_at = message["seq"], self._raft.now()
         commit = max(self._raft.commit_index, index)
         entries = {**self._previous(index), "entries": [], "commit_index": commit}
         self._incoming_entries(peer, {"type": "append_entries", "term": message["term"], **entries})
 
     def install_snapshot(self, peer: str, message: Message, snapshot: Snapshot) -> None:
         """Let PySyncObj replace state and log by the staged snapshot, and answer the leader."""
-        self._answering = message["seq"]
+        self._answering, self._compared_at = message["seq"], self._raft.now()
         head = {"type": "append_entries", "term": message["term"], "commit_index": snapshot.last[1]}
         self._raft.deliver(peer, {**head, "serialized": snapshot})
