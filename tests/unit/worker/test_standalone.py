@@ -61,6 +61,15 @@ def test_a_daemon_that_remembers_nothing_does_not_repeat_a_run() -> None:
     assert (story.last.container.run.number, story.last.container.run.phase) == (4, RunStatus.PHASE_EXITED)
 
 
+def test_a_recovered_cluster_that_has_forgotten_a_run_can_order_it_again():
+    story = running()
+    story.assigned(wanted(2))
+    exits(story, 1)
+    story.done(Step.START, seen(Phase.RUNNING, 2))
+    assert story.assigned(wanted(1)) == []
+    assert story.assigned(wanted(2))[0] == effects.Signal("t1", "c1", "SIGTERM")
+
+
 def test_a_kill_cuts_a_stop_short() -> None:
     story = running()
     story.assigned(wanted(1, stopped=True))

@@ -116,6 +116,7 @@ class Machine:
         if task.run != record.task.run and record.follows_runs:
             record.stop = Stop.NOT_REQUESTED  # such as a kill during the grace period of a stop
             record.run.update_error = ""
+        record.run.number = min(record.run.number, task.run.number)  # a recovered cluster counts from an earlier run
         record.task, record.assigned = task, True
         record.writes = record.writes or written_data(task.spec)
         if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:
