@@ -88,6 +88,12 @@ async def test_a_single_failure_is_no_problem(tmp_path: Path) -> None:
         assert kept.problem == ""
 
 
+async def test_the_cause_of_a_single_failure_is_kept_for_a_manager_that_then_waits_for_its_key(tmp_path):
+    async with supervised(tmp_path, f"mkdir {tmp_path}/once && echo damaged && exit 1; {STEADY}") as kept:
+        await until(lambda: kept.last_words() == "serving")
+        assert kept.last_failure == "Damaged."
+
+
 async def test_the_problem_stays_until_the_manager_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(supervisor, "SETTLE_S", 0.01)
     script = f"test -e {tmp_path}/repaired || {{ echo damaged; exit 1; }}; {STEADY}"

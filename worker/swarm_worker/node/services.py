@@ -182,12 +182,18 @@ class NodeServices:
     @property
     def manager_problem(self) -> str:
         """Why this node's manager does not run, and the remedy, in whole sentences; `status` and `doctor` show it."""
-        if self.manager_is_locked:
-            return "It is locked: run 'swarm-cli unlock' on its machine."
-        return self.supervisor.problem if self.supervisor else ""
+        if self.supervisor is None:
+            return ""
+        if not self.manager_is_locked:
+            return self.supervisor.problem
+        locked = "It is locked: run 'swarm-cli unlock' on its machine."
+        failure = self.supervisor.last_failure  # each one locks it again, so none is ever repeated
+        return f"{locked} Its last run failed. {failure}" if failure else locked
 
     def _manager_listens(self) -> bool:
         """Return whether the manager's socket takes a connection; one that has crashed leaves the file behind."""
+        if self.manager_is_locked:
+            return False  # it listens for the key alone
         with socket.socket(socket.AF_UNIX) as trial:
             trial.setblocking(False)
             return trial.connect_ex(str(self._config.manager_socket)) == 0

@@ -68,7 +68,12 @@ class Supervisor:
         self._process: Process | None = None
         self._failures = 0  # since the manager last started well
         self.state = "starting"  # for people
-        self.problem = ""  # why the manager keeps ending; it stays through the attempts, until one succeeds
+        self.last_failure = ""  # why the manager ended; it stays through the attempts, until one succeeds
+
+    @property
+    def problem(self) -> str:
+        """Why the manager keeps ending, if it does."""
+        return self.last_failure if self._failures >= _LASTING_FAILURES else ""
 
     async def run(self) -> None:
         """Supervise until cancelled. The manager keeps running: `stop` stops it, and the next `run` finds it."""
@@ -96,18 +101,16 @@ class Supervisor:
             await asyncio.sleep(SETTLE_S)
             is_serving = self._is_serving()
             if was_serving and is_serving:
-                self._failures, self.problem = 0, ""
+                self._failures, self.last_failure = 0, ""
             was_serving = is_serving
 
     def _notice_failure(self, code: int) -> None:
         self._failures += 1
-        if self._failures < _LASTING_FAILURES:
-            return
         if code < 0:  # it had no time for last words
             cause = f"It was {_ending(code)}: 'dmesg' shows whether the machine ran out of memory"
         else:
             cause = _cause_in(self.last_words())
-        self.problem = f"{cause[:1].upper()}{cause[1:MAX_PROBLEM_LENGTH].rstrip('.')}."
+        self.last_failure = f"{cause[:1].upper()}{cause[1:MAX_PROBLEM_LENGTH].rstrip('.')}."
 
     def is_running(self) -> bool:
         """Return whether the manager runs, also if an earlier daemon started it."""
