@@ -168,6 +168,15 @@ def test_a_task_without_a_node_is_a_problem_once_that_lasts() -> None:
     assert cluster.history == [[], ["web.1 cannot be placed"], ["web.1 has lost its data"]]
 
 
+def test_a_task_that_was_stopped_by_a_forgotten_order_is_replaced_whatever_its_policy():
+    spec = service_spec("web")
+    spec.task.restart.condition = RestartPolicy.CONDITION_NONE
+    cluster = Watched(spec)
+    cluster.end_task(cluster.running("web")[0], TaskState.TASK_STATE_SHUTDOWN)
+    cluster.run(30)
+    assert len(cluster.running("web")) == 1
+
+
 @pytest.mark.parametrize(("is_job", "title"), [(True, "Job web has failed"), (False, "web.1 has failed")])
 def test_a_failure_for_good_names_its_log_to_those_who_may_read_it(is_job: bool, title: str) -> None:
     spec = service_spec("web")

@@ -14,7 +14,14 @@ from swarm_api.defaults import RESTART_DELAY_S
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.task_template import container_fields
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, RestartPolicy
+from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_REJECTED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    RestartPolicy,
+)
 
 from swarm_manager.core.orchestrate.slots.reconciler import Slot
 from swarm_manager.core.state.objects import copy_of, is_live
@@ -56,6 +63,8 @@ def restart_decision(
         return RestartDecision(replace=True, not_before_ns=0)  # it did not outlive an outage
     if ended.status.disconnected and not ended.of_job:  # a job may not be safe to repeat: its policy says
         return RestartDecision(replace=True, not_before_ns=0)
+    if ended.status.state == TASK_STATE_SHUTDOWN and ended.desired_state <= TASK_STATE_RUNNING and not ended.of_job:
+        return RestartDecision(replace=True, not_before_ns=0)  # by an order that a recovered cluster has forgotten
     if ended.status.interrupted:
         return RestartDecision(replace=_condition_met(ended, policy), not_before_ns=0)
     attempts = _attempts(slot, policy, is_outdated)
