@@ -158,8 +158,8 @@ def _absence(node: Node, name: str) -> Problem:
         if node.spec.availability != NODE_AVAILABILITY_DRAIN or node.manager_address:
             problem.severity = SEVERITY_ERROR
         remedy = Remedy(
-            action=f"Check its power, network and daemon; it rejoins by itself. If it is gone for good, {removal}.",
-            cli=f"'swarm-cli node ps {name}' lists its tasks",
+            action=f"Check its power, network and daemon. If it is gone for good, {removal}.",
+            cli=f"'swarm-cli info' on it says why it does not rejoin, and 'swarm-cli node ps {name}' lists its tasks",
         )
     problem.remedy.CopyFrom(remedy)
     return problem
