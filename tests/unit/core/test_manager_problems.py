@@ -2,8 +2,10 @@
 
 import pytest
 from swarm_api.raft_pb2 import ManagerReport
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.overview.managers import Managers, cluster_row
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.core.test_overview import Watched
 
@@ -77,3 +79,12 @@ def test_election_timeouts_that_differ_are_noticed():
     assert list(notices_of(seen(member("n1"), member("n2"), earlier_release))) == []
     (notice,) = notices_of(seen(member("n1"), member("n2", election_timeout_s=5), earlier_release))
     assert "n1 has 0.58 s, n2 has 5 s" in notice.reason
+
+
+@pytest.mark.parametrize(("closed", "is_named"), [(["n2"], True), ([], False)])
+def test_a_demoted_leader_whose_only_successor_is_closed_is_named(closed, is_named):
+    cluster = seen(member("n1", cannot_call=closed), member("n2"))
+    manager = copy_of(cluster.snapshot.nodes["n2"])
+    manager.spec.role = NODE_ROLE_MANAGER
+    cluster.put(manager)
+    assert ("Node n1 is demoted, but still a manager" in cluster.reader.titles) == is_named

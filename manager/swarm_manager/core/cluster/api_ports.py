@@ -3,7 +3,7 @@
 A manager dials its Raft links itself, so it can follow and even lead behind a firewall that lets no node call it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from swarm_manager.core.cluster.quorum import Health
@@ -32,6 +32,14 @@ def failed_calls(members: Sequence[Health]) -> FailedCalls:
         for node_id in failed:
             found.closed_to.setdefault(node_id, []).append(member.node_id)
     return found
+
+
+def closed_successors(members: Sequence[Health], demoted: Collection[str]) -> list[str]:
+    """Return the managers that remain after these demotions if all are closed, so that none takes the leadership."""
+    voters = {member.node_id for member in members if member.voter}
+    remaining = voters.difference(demoted)
+    is_stuck = remaining != voters and remaining <= failed_calls(members).closed_to.keys()
+    return sorted(remaining) if is_stuck else []
 
 
 def is_closed(members: Sequence[Health], node_id: str) -> bool:

@@ -1,6 +1,6 @@
 """Warnings about what needs a person's attention: certificates, clocks, ports, managers that do not answer."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
@@ -13,10 +13,10 @@ from swarm_api.security.renewal import overdue_warning
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.states import has_left, quorum_of
 from swarm_api.text.durations import duration
-from swarm_api.types_pb2 import NodeState, PortConfig
+from swarm_api.types_pb2 import NodeRole, NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
-from swarm_manager.core.cluster.api_ports import FailedCalls, failed_calls
+from swarm_manager.core.cluster.api_ports import FailedCalls, closed_successors, failed_calls
 from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, certificate_has_ended, locked_out, names_of
 from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
@@ -135,6 +135,8 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
     voters = [member for member in members if member.voter]
     has_quorum = sum(member.is_reachable for member in voters) >= quorum_of(len(voters))
     encrypts = _encrypts(view)
+    managers = filter(None, (view.nodes.get(member.node_id) for member in voters))
+    demoted = {node.id for node in managers if node.spec.role == NodeRole.NODE_ROLE_WORKER}
     for node in view.nodes.values():
         is_ready = node.status.state == NodeState.NODE_STATE_READY
         texts = [
@@ -150,6 +152,7 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
             ("manager_unreachable", _about_silence(silent.get(node.id, 0.0), has_quorum=has_quorum)),
             ("manager_behind", _about_lag(node, behind[node.id]) if node.id in behind else ""),
             ("manager_port", _about_calls(view, node, calls)),
+            ("manager_demoted", about_demotion(view, members, demoted) if node.id in demoted else ""),
         ]
         for kind, text in texts:
             if text:
@@ -214,6 +217,17 @@ def _about_calls(view: View, node: Node, calls: FailedCalls) -> str:
     else:
         return ""
     return f"{cause}: 'swarm-cli doctor' checks the firewalls and the MTU between them."
+
+
+def about_demotion(view: View, members: Sequence[Health], demoted: Collection[str]) -> str:
+    """Return why these demotions cannot end, if they cannot."""
+    closed = closed_successors(members, demoted)
+    if not closed:
+        return ""
+    return (
+        f"A demoted leader goes on leading while the API port of {names_of(view, closed)} is closed: "
+        "open it, or promote another node."
+    )
 
 
 def _about_ca(view: View, now_ns: int) -> Iterator[str]:

@@ -48,6 +48,7 @@ WORDING = {
         "Open the managers' API port in the firewalls, and check that the network carries full packets.",
     ),
     "manager_dead": ("A dead manager cannot be removed", "Bring it back, or promote another node."),
+    "manager_demoted": ("Node {name} is demoted, but still a manager", "Open the port, or promote another node."),
     "manager_stopped": ("The manager of {name} does not run", "Remove the cause; the node keeps trying to start it."),
     "manager_unreachable": (
         "Manager {name} is unreachable",
