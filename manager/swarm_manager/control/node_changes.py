@@ -19,7 +19,6 @@ from swarm_manager.control.cluster import manager_infos
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
-from swarm_manager.core.cluster.warnings import about_demotion
 from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
@@ -29,7 +28,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView
 from swarm_manager.store.lookup import name_in
-from swarm_manager.store.managers import health, refuse_losing_quorum
+from swarm_manager.store.managers import refuse_losing_quorum
 
 
 class NodeChangeRpcs(ServicerBase):
@@ -77,7 +76,7 @@ def _quorum_warnings(view: View, raft: RaftView, changes: NodeChanges) -> list[s
     for node_id in demoted:
         refuse_losing_quorum(view, raft, node_id, "demoted")
     info = GetInfoResponse(managers=manager_infos(raft))
-    warnings = [cost_of_demotion(info, demoted), about_demotion(view, health(raft), demoted)]
+    warnings = [cost_of_demotion(info, demoted)]
     if promotions := len(changed) - len(demoted):
         warnings.append(warning_of_promotion(info, promotions))
     return list(filter(None, warnings))

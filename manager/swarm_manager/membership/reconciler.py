@@ -15,6 +15,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import RefusedError
 from swarm_manager.membership.pinned_keys import pinned
+from swarm_manager.membership.report_exchange import CanCall, refuse_closed_successors
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Membership, Store
@@ -37,7 +38,10 @@ _managers = Excerpts(NODE, _of_manager)
 class ManagerReconciler:
     """Compares members and roles periodically; the work is rare and never urgent."""
 
-    def __init__(self, store: Store, membership: Membership, sessions: Sessions) -> None:
+    def __init__(
+        self, store: Store, membership: Membership, sessions: Sessions, can_call: CanCall | None = None
+    ) -> None:
+        self._can_call = can_call
         self._store = store
         self._membership = membership
         self._sessions = sessions
@@ -88,6 +92,7 @@ class ManagerReconciler:
     async def _remove(self, node_id: str) -> None:
         try:
             if node_id == self._store.raft.node_id:
+                await refuse_closed_successors(self._store.raft, self._can_call)
                 _log.info("transferring leadership: this manager was demoted")
                 await self._membership.transfer_leadership()
             else:

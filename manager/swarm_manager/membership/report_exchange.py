@@ -17,7 +17,7 @@ Theory of operation
 import asyncio
 import math
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -27,7 +27,7 @@ from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_manager.core.cluster.api_ports import is_closed
-from swarm_manager.errors import DeniedError
+from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.store.interface import MemberStatus, RaftView
@@ -59,6 +59,10 @@ class ReportStore(Protocol):
 
 #: Calls a member.  It returns None for a refusal, and raises TimeoutError or ConnectionError without an answer.
 Call = Callable[[MemberStatus, ExchangeReportsRequest], Awaitable[ManagerReport | None]]
+
+
+#: Says whether one of these managers answers a call now.
+CanCall = Callable[[Collection[str]], Awaitable[bool]]
 
 
 @dataclass(slots=True)
@@ -155,6 +159,16 @@ class ReportExchange:
                 self._start_call(member, call_back=True)
         return not awaited
 
+    async def can_call_any(self, node_ids: Collection[str]) -> bool:
+        """Return whether one of these managers answers a call now. What is known of a port may be ten seconds old."""
+        members = [member for member in self._others() if member.node_id in node_ids and member.voter]
+        for _ in range(MAX_FAILURES):
+            for member in members:
+                if await self._call_once(member, self._peer(member), call_back=False):
+                    return True
+        self._publish()
+        return False
+
     def _others(self) -> list[MemberStatus]:
         raft = self._store.raft
         return [member for member in raft.members.values() if member.node_id != raft.node_id]
@@ -190,7 +204,8 @@ class ReportExchange:
             peer.is_being_called = False
         self._publish()
 
-    async def _call_once(self, member: MemberStatus, peer: _Peer, *, call_back: bool) -> None:
+    async def _call_once(self, member: MemberStatus, peer: _Peer, *, call_back: bool) -> bool:
+        """Return whether the manager has answered."""
         request = ExchangeReportsRequest(report=self._report(), call_back=call_back, padding=_PADDING)
         try:
             report = await self._call(member, request)
@@ -200,6 +215,8 @@ class ReportExchange:
             pass  # its connection has just broken, or the manager has just started: the next call will tell
         else:
             peer.report, peer.reported_at, peer.failures = report, self._clock(), 0
+            return True
+        return False
 
     def _was_linked_throughout(self, node_id: str) -> bool:
         member = self._store.raft.members.get(node_id)
@@ -242,6 +259,14 @@ class ReportExchange:
             if peer.called_at >= peer.asked_at or not self._cannot_call(member):
                 return []
         return [member.node_id for member in linked]
+
+
+async def refuse_closed_successors(raft: RaftView, can_call: CanCall | None) -> None:
+    """Raise RefusedError if this leader is to leave, and the nodes could call none of the other managers."""
+    if can_call is not None and not await can_call(raft.members.keys() - {raft.node_id}):
+        raise RefusedError(
+            "The leader stays, because no other manager answers on its API port; open that, or promote another node."
+        )
 
 
 async def call_member(

@@ -8,6 +8,8 @@ from swarm_api.objects_pb2 import Cluster, ManagerStatus, Node, Reachability
 from swarm_api.states import quorum_of
 from swarm_api.types_pb2 import NodeRole
 
+from swarm_manager.core.cluster.api_ports import closed_successors
+from swarm_manager.core.cluster.lost_quorum import names_of
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.cluster.warnings import Clocks
 from swarm_manager.core.cluster.wrong_clocks import stored_clocks
@@ -96,7 +98,7 @@ def with_manager_status(node: Node, raft: RaftView) -> Node:
 
 
 def refuse_losing_quorum(view: View, raft: RaftView, node_id: str, verb: str) -> None:
-    """Raise RefusedError when the other managers would have no quorum without this one."""
+    """Raise RefusedError when the other managers would have no quorum without this one, or are all closed."""
     member = raft.members.get(node_id)
     if member is None or not member.voter:
         return
@@ -110,6 +112,11 @@ def refuse_losing_quorum(view: View, raft: RaftView, node_id: str, verb: str) ->
         raise RefusedError(
             f"Node {name} cannot be {verb} now: only {reachable} of the other {len(others)} managers "
             f"are reachable, and they need {quorum} to work; bring one back, or remove the one that is dead first."
+        )
+    if closed := closed_successors(health(raft), [node_id]):
+        raise RefusedError(
+            f"Node {name} cannot be {verb} now: the API port of {names_of(view, closed)} is closed, so the nodes would "
+            "have no manager to call; open it, or promote another node first."
         )
 
 

@@ -1,5 +1,7 @@
 """Only a manager that follows the leader counts as ready, for the leader and for those it tells."""
 
+from dataclasses import replace
+
 import pytest
 from swarm_api.objects_pb2 import REACHABILITY_UNREACHABLE
 from swarm_api.raft_pb2 import ManagerReport
@@ -43,6 +45,15 @@ def test_the_leader_does_not_count_on_a_linked_manager_that_does_not_follow():
     with pytest.raises(RefusedError, match="only 1 of the other 2"):
         refuse_losing_quorum(Snapshot(), raft, "m2", "demoted")
     assert lost_links(raft) == set(), "its machine lives, so its node and its addresses are not given up sooner"
+
+
+def test_no_demotion_leaves_only_a_manager_whose_port_is_closed():
+    raft = view("m1", {"m1": ManagerReport(cannot_call=["m2"])})
+    refuse_losing_quorum(Snapshot(), raft, "m1", "demoted")
+    pair = replace(raft, members={key: raft.members[key] for key in ("m1", "m2")})
+    refuse_losing_quorum(Snapshot(), pair, "m2", "demoted")
+    with pytest.raises(RefusedError, match=r"API port of .* is closed"):
+        refuse_losing_quorum(Snapshot(), pair, "m1", "demoted")
 
 
 @pytest.mark.parametrize("node_id", ["m2", "m3"])

@@ -7,9 +7,9 @@ from itertools import permutations
 import pytest
 from swarm_api.raft_pb2 import ExchangeReportsRequest, ManagerReport
 from swarm_manager.core.cluster.api_ports import failed_calls
-from swarm_manager.errors import DeniedError
+from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.leader.closed_leader import HAND_OVER_EVERY_S, MAX_DOUBT_S, ClosedLeader
-from swarm_manager.membership.report_exchange import MAX_FAILURES, PERIOD_S, ReportExchange
+from swarm_manager.membership.report_exchange import MAX_FAILURES, PERIOD_S, ReportExchange, refuse_closed_successors
 from swarm_manager.rpc.auth import MANAGER, Caller, set_caller
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.managers import health
@@ -222,3 +222,12 @@ async def test_only_members_report(site):
     set_caller(Caller(MANAGER, "former"))
     with pytest.raises(DeniedError):
         await site.first.exchange.ExchangeReports(ExchangeReportsRequest())
+
+
+async def test_a_leader_that_is_to_leave_calls_its_successors_even_if_nothing_is_known_against_them():
+    site = Site()
+    site.close_port("m2")
+    await refuse_closed_successors(site.first.raft, site.first.exchange.can_call_any)
+    site.close_port("m3")
+    with pytest.raises(RefusedError, match="no other manager answers"):
+        await refuse_closed_successors(site.first.raft, site.first.exchange.can_call_any)

@@ -152,7 +152,7 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
             ("manager_unreachable", _about_silence(silent.get(node.id, 0.0), has_quorum=has_quorum)),
             ("manager_behind", _about_lag(node, behind[node.id]) if node.id in behind else ""),
             ("manager_port", _about_calls(view, node, calls)),
-            ("manager_demoted", about_demotion(view, members, demoted) if node.id in demoted else ""),
+            ("manager_demoted", _about_demotion(view, members, demoted) if node.id in demoted else ""),
         ]
         for kind, text in texts:
             if text:
@@ -219,8 +219,7 @@ def _about_calls(view: View, node: Node, calls: FailedCalls) -> str:
     return f"{cause}: 'swarm-cli doctor' checks the firewalls and the MTU between them."
 
 
-def about_demotion(view: View, members: Sequence[Health], demoted: Collection[str]) -> str:
-    """Return why these demotions cannot end, if they cannot."""
+def _about_demotion(view: View, members: Sequence[Health], demoted: Collection[str]) -> str:
     closed = closed_successors(members, demoted)
     if not closed:
         return ""
