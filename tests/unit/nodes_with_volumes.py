@@ -50,7 +50,6 @@ class Node:
         self.records: list[TaskRecord] = []
         self.after_listing: list[Callable[[], object]] = []  #: called once each, before the list arrives
         self.deletion_fails = False  #: once, half way
-        self.cache: dict[str, str] = {}  #: of builds: the description of each record
         self.folder = folder
         (folder / "volumes").mkdir(parents=True)
         credentials = _CA.credentials(node_id, ROLE_WORKER)
@@ -95,8 +94,6 @@ class Node:
             case [] | ["info"]:
                 answer = {"ApiVersion": "1.41", "DockerRootDir": str(self.folder)}
             case ["build"]:
-                self.cache |= {"upload": "http url http://build-context-1", "step": "mount / from exec"}
-                await request.read()
                 self._images.put(self._built)
                 step = base64.b64encode(Status(logs=[{"msg": b"step"}]).SerializeToString()).decode()
                 lines = (
@@ -104,11 +101,6 @@ class Node:
                     {"id": "moby.image.id", "aux": {"ID": self._built.id}},
                 )
                 return web.Response(text="\n".join(map(json.dumps, lines)))
-            case ["system", "df"]:
-                records = [{"ID": key, "Description": text, "InUse": False} for key, text in self.cache.items()]
-                answer = {"BuildCache": records}
-            case ["build", "prune"] if "filters" in request.query:
-                del self.cache[next(iter(json.loads(request.query["filters"])["id"]))]
             case ["containers", "json"]:
                 answer = json.loads(json.dumps(self.containers))
                 if self.after_listing:

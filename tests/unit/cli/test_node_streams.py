@@ -29,6 +29,7 @@ from swarm_worker.tasks.runtime import UnavailableError
 from swarm_worker.transfers import service as transfers
 
 from tests.unit.cli.conftest import Run
+from tests.unit.nameless_files import nameless_files_in
 from tests.unit.nodes_with_volumes import Node, NodesWithVolumes
 from tests.unit.served_cluster import ServedCluster, Server, in_background
 from tests.unit.worker.image_engine import Content, MemoryEngine
@@ -262,7 +263,7 @@ def test_a_build_loses_the_leader_at_each_step(
         engines["n2"].clear()
 
 
-def test_the_context_of_an_interrupted_build_is_deleted(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_context_of_an_interrupted_build_is_deleted(leader: Leader) -> None:
     node = leader.nodes["n2"]
 
     async def requests() -> AsyncIterator[bytes]:
@@ -272,11 +273,10 @@ def test_the_context_of_an_interrupted_build_is_deleted(leader: Leader, monkeypa
 
     async def interrupt() -> None:
         build = asyncio.ensure_future(anext(leader.nodes.call("n2", "BuildImage", requests())))
-        await until(lambda: "upload" in node.cache)
+        await until(lambda: nameless_files_in(node.folder))
         build.cancel()
-        await until(lambda: list(node.cache) == ["step"])
+        await until(lambda: not nameless_files_in(node.folder))
 
-    monkeypatch.setattr(build_rpcs, "_PRUNE_INTERVAL_S", 0.01)
     in_background(interrupt()).result()
 
 
@@ -355,6 +355,7 @@ def test_a_client_learns_that_a_busy_node_may_build_later(leader: Leader, monkey
 def test_a_node_runs_few_builds_and_no_namespace_takes_them_all(leader: Leader) -> None:
     async def requests(service: str) -> AsyncIterator[bytes]:
         yield BuildImageRequest(start=BuildStart(service=service, image="web")).SerializeToString()
+        yield BuildImageRequest(context=bytes(2 * tarfile.BLOCKSIZE)).SerializeToString()
         yield BuildImageRequest(context=b"").SerializeToString()
 
     async def build() -> None:

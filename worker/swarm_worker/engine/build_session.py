@@ -1,4 +1,4 @@
-"""The session of a build: how BuildKit asks for secrets, logins and the user's ssh agent.
+"""The session of a build: how BuildKit asks for the context, secrets, logins and the user's ssh agent.
 
 The worker opens a connection to the engine, on which the engine then is the gRPC client.  Python's gRPC cannot serve
 on a given connection, so it serves on a private socket, and bytes are copied between the two.  Nothing is written to
@@ -25,6 +25,7 @@ AskAgent = Callable[[AgentRequest], Awaitable[bytes]]
 
 _LENGTH_BYTES = 4  # before each message of the ssh agent protocol
 _MAX_MESSAGE_BYTES = 256 * 1024  # as in OpenSSH
+_MAX_HEADERS_BYTES = 2**22  # BuildKit sends one for each line of .dockerignore
 _DEFAULT_AGENT = "default"
 
 
@@ -39,11 +40,11 @@ async def build_session(
         sender = grpc.stream_stream_rpc_method_handler(files.send, FilePacket.FromString)
         answers.methods["/moby.filesync.v1.FileSync/DiffCopy"] = sender
         # Builds with the same key share the files whose size and time are the same.
-        headers.append(f"X-Docker-Expose-Session-Sharedkey: {session_id}")
+        headers.append(f"X-Docker-Expose-Session-Sharedkey: {files.digest}")
     headers += [f"X-Docker-Expose-Session-Grpc-Method: {path}" for path in answers.methods]
     async with contextlib.AsyncExitStack() as stack:
         socket = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="build-", dir=run_dir)), "session")
-        server = grpc.aio.server(handlers=[answers])
+        server = grpc.aio.server(handlers=[answers], options=[("grpc.max_metadata_size", _MAX_HEADERS_BYTES)])
         server.add_insecure_port(f"unix:{socket}")
         await server.start()
         stack.push_async_callback(server.stop, None)

@@ -17,7 +17,6 @@ from swarm_api.builds_pb2 import (
     CallBuildKitResponse,
 )
 from swarm_api.defaults import (
-    ADDED_DOCKERFILE,
     BUILD_CACHE_BYTES,
     BUILD_DISK_RESERVE_BYTES,
     BUILD_TIMEOUT_S,
@@ -60,8 +59,6 @@ class _Client:
 
 class BuildRpcs(StorageRpcs):
     """Every RPC of builds.proto."""
-
-    _has_partial_context = False  # in the build cache
 
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[BuildImageResponse]:
         """Build an image; it ends with its caller, with its time, and before the disk is full."""
@@ -162,9 +159,6 @@ class BuildRpcs(StorageRpcs):
             raise RefusedError(f"The image {start.image} could not be built: {error}", reason=error.reason) from error
         finally:
             work.cancel()
-            self._has_partial_context |= not build.has_context
-            if self._has_partial_context:
-                self._background.start(self._drop_contexts())
             self._background.start(self._trim_cache(storage))
 
     async def _name(self, engine_id: str, start: BuildStart) -> str:
@@ -174,22 +168,6 @@ class BuildRpcs(StorageRpcs):
             await asyncio.to_thread(self._images.store.name, engine_id, name)
         await self._images.describe()
         return digest
-
-    async def _drop_contexts(self) -> None:
-        """Delete the uploads from the build cache, as soon as BuildKit has let go of them; no later build reads one."""
-        for _ in range(_PRUNE_ATTEMPTS):
-            await asyncio.sleep(_PRUNE_INTERVAL_S)
-            try:
-                uploads = await builds.cached_uploads(self._engine)
-                for upload in uploads:
-                    if self._builds:  # for a moment, BuildKit does not hold an upload that it needs
-                        return  # the end of that build comes here again
-                    await builds.remove_from_cache(self._engine, upload.id)
-            except EngineError:
-                continue
-            if not any(upload.is_in_use for upload in uploads):
-                self._has_partial_context = False
-                return
 
     async def _trim_cache(self, storage: Storage) -> None:
         """Keep the cache within its limit; on a full disk, empty it as soon as BuildKit has let go of the build."""
@@ -232,7 +210,6 @@ class _Build:
 
     def __init__(self, engine: EngineHttp, start: BuildStart, requests: AsyncIterator[BuildImageRequest]) -> None:
         self.answers: asyncio.Queue[BuildImageResponse | None] = asyncio.Queue(1)  # None: `run` has ended
-        self.has_context = False  # all of it has arrived
         self._engine = engine
         self._start = start
         self._requests = requests
@@ -256,16 +233,14 @@ class _Build:
 
     async def _solve(self, paths: NodePaths) -> str:
         start, files = self._start, None
-        context: bytes | AsyncIterator[bytes] | None = None
         async with contextlib.AsyncExitStack() as stack:
             if start.remote_context:
-                context = b"".join([part async for part in self._context()])
-            elif start.dockerfile == ADDED_DOCKERFILE:
-                files = await stack.enter_async_context(received_files(self._context(), paths.state_dir))
+                await anext(self._context(), None)  # it yields nothing, but the agent's answers come after its end
             else:
-                context = self._context()
+                receiving = received_files(self._context(), start.dockerfile, paths.state_dir)
+                files = await stack.enter_async_context(receiving)
             async with build_session(self._engine, paths.run_dir, start, self._ask_agent, files) as session_id:
-                return await builds.build(self._engine, start, session_id, context, self._show)
+                return await builds.build(self._engine, start, session_id, self._show)
 
     async def _show(self, status: Status) -> None:
         text = "".join(self._output(status))
@@ -279,7 +254,6 @@ class _Build:
         async with self._reading:
             async for request in self._requests:
                 if not request.context:
-                    self.has_context = True
                     return
                 if not self._start.remote_context:
                     yield request.context

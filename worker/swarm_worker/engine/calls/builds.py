@@ -2,8 +2,7 @@
 
 import base64
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import NamedTuple
+from collections.abc import Awaitable, Callable, Iterator
 
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import BuildStart
@@ -14,31 +13,14 @@ from swarm_worker.engine.http import EngineHttp
 from swarm_worker.tasks.runtime import RefusedError
 
 _LONGEST_LINE_BYTES = 4 * 2**20  # of the engine's progress
-_UPLOAD = "http url http://build-context-"  # how the build cache describes the archive of a context
-
-
-class Upload(NamedTuple):
-    """The archive of a context in the build cache."""
-
-    id: str
-    is_in_use: bool
 
 
 async def build(
-    engine: EngineHttp,
-    start: BuildStart,
-    session_id: str,
-    context: bytes | AsyncIterator[bytes] | None,
-    show: Callable[[Status], Awaitable[None]],
+    engine: EngineHttp, start: BuildStart, session_id: str, show: Callable[[Status], Awaitable[None]]
 ) -> str:
-    """Build an image, pass the progress to `show`, and return the engine's id of the image.
-
-    Without a context, BuildKit asks the session for the files.
-    """
+    """Build an image, pass the progress to `show`, and return the engine's id of the image."""
     image_id, query = "", [("session", session_id), *_query(start)]
-    if context is None:
-        query.append(("remote", "client-session"))
-    request = engine.request("POST", "/build", params=query, data=context, read_bufsize=_LONGEST_LINE_BYTES)
+    request = engine.request("POST", "/build", params=query, read_bufsize=_LONGEST_LINE_BYTES)
     async with request as response:
         async for line in response.content:
             message = json.loads(line)
@@ -53,26 +35,10 @@ async def build(
     return image_id
 
 
-async def cached_uploads(engine: EngineHttp) -> list[Upload]:
-    """List the archives of contexts in the cache."""
-    query = {"type": "build-cache"}  # before Docker 23 it measures the volumes, too
-    async with engine.request("GET", "/system/df", params=query, timeout_s=LONG_TIMEOUT_S) as usage:
-        records = (await usage.json()).get("BuildCache") or ()
-    return [Upload(record["ID"], record["InUse"]) for record in records if record["Description"].startswith(_UPLOAD)]
-
-
-async def remove_from_cache(engine: EngineHttp, record_id: str) -> None:
-    """Delete a record of the cache, unless it is in use."""
-    await _prune(engine, {"filters": json.dumps({"id": {record_id: True}})})
-
-
 async def trim_cache(engine: EngineHttp, kept_bytes: int) -> None:
     """Shrink the cache to a size."""
     kept = str(kept_bytes)
-    await _prune(engine, {"all": "1", "keep-storage": kept, "reserved-space": kept})  # renamed in Docker 28
-
-
-async def _prune(engine: EngineHttp, query: dict[str, str]) -> None:
+    query = {"all": "1", "keep-storage": kept, "reserved-space": kept}  # renamed in Docker 28
     async with engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
         await done.read()
 
@@ -82,7 +48,7 @@ def _query(start: BuildStart) -> Iterator[tuple[str, str]]:
     values = {
         "version": "2",  # BuildKit, which every supported engine has
         "dockerfile": start.dockerfile,
-        "remote": start.remote_context,
+        "remote": start.remote_context or "client-session",
         "buildargs": json.dumps(dict(options.args)),
         "labels": json.dumps(dict(options.labels)),
         "cachefrom": json.dumps(list(options.cache_from)),
