@@ -1,5 +1,6 @@
 """A demoted manager's node deletes its data and becomes a worker, unless the leader is behind those data."""
 
+import asyncio
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -86,3 +87,21 @@ async def test_a_rejoin_as_a_worker_follows_the_same_rule(this: Machine, cluster
     cluster.ca.epoch = 1
     await this.control.Rejoin(RejoinRequest(token=cluster.ca.token()), timeout=60)
     await becomes_worker_without_data(this)
+
+
+async def test_a_write_that_a_slow_disk_has_held_up_does_not_make_it_a_node_again(this):
+    identity = this.node.services.identity
+    await this.node.leave(force=True)
+    identity.replace(identity.credentials, ("192.0.2.1:2377",))
+    identity.learn_managers(("192.0.2.2:2377",))
+    assert not this.config.node_dir.exists()
+
+
+async def test_no_one_goes_on_while_another_still_stops_the_manager(this, monkeypatch):
+    services, has_ended = this.node.services, asyncio.Event()
+    monkeypatch.setattr(services.supervisor, "stop", has_ended.wait)
+    stops = [asyncio.create_task(services.stop_manager()) for _ in range(2)]
+    await until(lambda: services.supervisor is None)
+    assert not any(stop.done() for stop in stops)
+    has_ended.set()
+    await asyncio.gather(*stops)

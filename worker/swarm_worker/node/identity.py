@@ -1,5 +1,6 @@
 """Who this node is: node.json and its certificate, which change together."""
 
+import threading
 from dataclasses import replace
 from datetime import datetime
 
@@ -14,7 +15,7 @@ log = structlog.get_logger(__name__)
 
 
 class NodeIdentity:
-    """The node's identity. `replace` and `learn_managers` write files, so they block."""
+    """The node's identity. `replace` and `learn_managers` write files, so they and `close` block."""
 
     def __init__(self, store: NodeStore, node: NodeFile, credentials: NodeCredentials) -> None:
         self._store = store
@@ -22,6 +23,8 @@ class NodeIdentity:
         self.credentials = credentials
         self.trusted_ca = credentials.trusted_ca  # checking a signature for each report would cost too much
         self.is_redirected = False  # `rejoin` has named the managers, so its own may belong to the cluster of before
+        self._writing = threading.Lock()
+        self._is_closed = False
 
     @staticmethod
     def load(store: NodeStore) -> "NodeIdentity | None":
@@ -67,17 +70,27 @@ class NodeIdentity:
 
     def replace(self, credentials: NodeCredentials, managers: tuple[str, ...]) -> None:
         """Save and use a new certificate; its role becomes the node's."""
-        credentials.save(self._store.node_dir)
-        self.credentials, self.trusted_ca = credentials, credentials.trusted_ca
-        self._save(replace(self.node, role=credentials.identity().role, managers=managers or self.node.managers))
+        with self._writing:
+            if self._is_closed:
+                return
+            credentials.save(self._store.node_dir)
+            self.credentials, self.trusted_ca = credentials, credentials.trusted_ca
+            self._save(replace(self.node, role=credentials.identity().role, managers=managers or self.node.managers))
 
     def learn_managers(self, managers: tuple[str, ...]) -> None:
         """Remember where the cluster's managers are now. If the disk refuses, the next call tries again."""
-        if managers and managers != self.node.managers:
+        with self._writing:
+            if self._is_closed or not managers or managers == self.node.managers:
+                return
             try:
                 self._save(self.node.with_managers(managers))
             except OSError as error:
                 log.warning("the managers' addresses could not be saved", error=str(error))
+
+    def close(self) -> None:
+        """Wait for a write that is under way, and make no more. Cancelling a task does not end its thread."""
+        with self._writing:
+            self._is_closed = True
 
     def _save(self, node: NodeFile) -> None:
         self._store.save_node(node)

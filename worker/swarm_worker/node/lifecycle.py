@@ -103,6 +103,8 @@ class NodeLifecycle:
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
+        if services:
+            await asyncio.to_thread(services.identity.close)
 
     def status(self) -> StatusResponse:
         """What this machine is and does at the moment."""

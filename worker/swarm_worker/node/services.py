@@ -163,6 +163,7 @@ class NodeServices:
         self._group = asyncio.TaskGroup()
         self._session_task: asyncio.Task[None] | None = None
         self._supervising: asyncio.Task[None] | None = None
+        self._stopping_manager = asyncio.Lock()
         self._is_dismissing = False  # its manager is being stopped, and the data removed
 
     def _web_problem(self) -> str:
@@ -386,13 +387,14 @@ class NodeServices:
         self._certificates.renew_now()
 
     async def stop_manager(self) -> None:
-        """Stop this node's manager, if it has one."""
-        supervisor, task = self.supervisor, self._supervising
-        self.supervisor = self._supervising = None
-        if task:
-            task.cancel()
-        if supervisor:
-            await supervisor.stop()
+        """Stop this node's manager, if it has one. A second caller waits too, because it may delete the data next."""
+        async with self._stopping_manager:
+            supervisor, task = self.supervisor, self._supervising
+            self.supervisor = self._supervising = None
+            if task:
+                task.cancel()
+            if supervisor:
+                await supervisor.stop()
 
     def _spawn(self, work: Coroutine[Any, Any, object]) -> None:
         self._group.create_task(work)
