@@ -56,7 +56,7 @@ def print_status(status: Status) -> None:
 def _sections(status: Status) -> Iterator[tuple[str, list[_Judged]]]:
     nodes = sorted(status.overview.nodes, key=lambda node: (not node.leader, node.name))
     if nodes:  # a cluster has some, but a user may not be allowed to see them
-        managers = [node for node in nodes if node.role == NODE_ROLE_MANAGER]
+        managers = [node for node in nodes if node.role == NODE_ROLE_MANAGER or node.leader]
         yield (
             "Managers",
             [_Judged(node.name + (" (leader)" if node.leader else ""), node.judgement) for node in managers],

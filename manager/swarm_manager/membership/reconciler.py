@@ -91,8 +91,8 @@ class ManagerReconciler:
 
     async def _remove(self, node_id: str) -> None:
         try:
+            await refuse_closed_successors(self._store.raft, self._members_to_remove(), self._can_call)
             if node_id == self._store.raft.node_id:
-                await refuse_closed_successors(self._store.raft, self._can_call)
                 _log.info("transferring leadership: this manager was demoted")
                 await self._membership.transfer_leadership()
             else:

@@ -39,6 +39,7 @@ MAX_FAILURES = 3  # in a row: a busy manager misses one
 _EAGER_S = 3.0  # after the last news, so that one lost call does not lose them
 _KEPT_S = 15.0  # the report of a manager without a link; one whose Raft is stalled goes on sending
 _ASK_EVERY_S = 0.25
+_JUST_NOW_S = 2.0
 _PADDING = bytes(10_000)  # more than a jumbo frame
 _EXCHANGE = "/swarm.v1.ManagerReports/ExchangeReports"
 
@@ -160,14 +161,17 @@ class ReportExchange:
         return not awaited
 
     async def can_call_any(self, node_ids: Collection[str]) -> bool:
-        """Return whether one of these managers answers a call now. What is known of a port may be ten seconds old."""
+        """Return whether one of these managers answers a call now. What is known of a port may be ten seconds old.
+
+        This manager counts if those that follow it have just called.
+        """
         members = [member for member in self._others() if member.node_id in node_ids and member.voter]
         for _ in range(MAX_FAILURES):
             for member in members:
                 if await self._call_once(member, self._peer(member), call_back=False):
                     return True
         self._publish()
-        return False
+        return self._store.raft.node_id in node_ids and self.ask_for_calls(_JUST_NOW_S)
 
     def _others(self) -> list[MemberStatus]:
         raft = self._store.raft
@@ -261,11 +265,11 @@ class ReportExchange:
         return [member.node_id for member in linked]
 
 
-async def refuse_closed_successors(raft: RaftView, can_call: CanCall | None) -> None:
-    """Raise RefusedError if this leader is to leave, and the nodes could call none of the other managers."""
-    if can_call is not None and not await can_call(raft.members.keys() - {raft.node_id}):
+async def refuse_closed_successors(raft: RaftView, leaving: Collection[str], can_call: CanCall | None) -> None:
+    """Raise RefusedError if the nodes could call none of the managers that remain after these have left."""
+    if can_call is not None and not await can_call(raft.members.keys() - set(leaving)):
         raise RefusedError(
-            "The leader stays, because no other manager answers on its API port; open that, or promote another node."
+            "The manager stays, because no other one answers on its API port; open that, or promote another node."
         )
 
 

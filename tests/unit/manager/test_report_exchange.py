@@ -227,7 +227,18 @@ async def test_only_members_report(site):
 async def test_a_leader_that_is_to_leave_calls_its_successors_even_if_nothing_is_known_against_them():
     site = Site()
     site.close_port("m2")
-    await refuse_closed_successors(site.first.raft, site.first.exchange.can_call_any)
+    await refuse_closed_successors(site.first.raft, ["m1"], site.first.exchange.can_call_any)
     site.close_port("m3")
-    with pytest.raises(RefusedError, match="no other manager answers"):
-        await refuse_closed_successors(site.first.raft, site.first.exchange.can_call_any)
+    with pytest.raises(RefusedError, match="no other one answers"):
+        await refuse_closed_successors(site.first.raft, ["m1"], site.first.exchange.can_call_any)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_a_leader_removes_the_last_other_managers_only_if_they_can_call_it(is_closed):
+    site = Site()
+    await site.first.exchange.can_call_any(["m2"])
+    if is_closed:
+        site.close_port("m1")
+    assert not await site.first.exchange.can_call_any(["m1"])
+    await site.settle()
+    assert await site.first.exchange.can_call_any(["m1"]) != is_closed
