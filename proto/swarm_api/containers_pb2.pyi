@@ -75,6 +75,9 @@ class FindTaskRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAMES_FIELD_NUMBER: _builtins.int
+    ONLY_DEPLOYED_FIELD_NUMBER: _builtins.int
+    only_deployed: _builtins.bool
+    """refuse a task of a release that the last deploy was to replace"""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the first that exists counts: a service, SERVICE.SLOT, or a task's id or a prefix of it"""
@@ -83,12 +86,15 @@ class FindTaskRequest(_message.Message):
         self,
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
+        only_deployed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_deployed", b"_only_deployed", "only_deployed", b"only_deployed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_deployed", b"_only_deployed", "names", b"names", "only_deployed", b"only_deployed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__only_deployed: _TypeAlias = _typing.Literal["only_deployed"]  # noqa: Y015
+    _WhichOneofArgType__only_deployed: _TypeAlias = _typing.Literal["_only_deployed", b"_only_deployed"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__only_deployed) -> _WhichOneofReturnType__only_deployed | None: ...
 
 Global___FindTaskRequest: _TypeAlias = FindTaskRequest  # noqa: Y015
 
@@ -99,10 +105,13 @@ class FindTaskResponse(_message.Message):
     TASK_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     IS_CHOICE_FIELD_NUMBER: _builtins.int
+    IS_OUTDATED_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its node's name"""
     is_choice: _builtins.bool
     """the name stands for several tasks that run"""
+    is_outdated: _builtins.bool
+    """the last deploy was to replace its release"""
     @_builtins.property
     def task(self) -> _objects_pb2.Task: ...
     def __init__(
@@ -111,12 +120,15 @@ class FindTaskResponse(_message.Message):
         task: _objects_pb2.Task | None = ...,
         node: _builtins.str = ...,
         is_choice: _builtins.bool = ...,
+        is_outdated: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["task", b"task"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_outdated", b"_is_outdated", "is_outdated", b"is_outdated", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_choice", b"is_choice", "node", b"node", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_outdated", b"_is_outdated", "is_choice", b"is_choice", "is_outdated", b"is_outdated", "node", b"node", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_outdated: _TypeAlias = _typing.Literal["is_outdated"]  # noqa: Y015
+    _WhichOneofArgType__is_outdated: _TypeAlias = _typing.Literal["_is_outdated", b"_is_outdated"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_outdated) -> _WhichOneofReturnType__is_outdated | None: ...
 
 Global___FindTaskResponse: _TypeAlias = FindTaskResponse  # noqa: Y015
 
@@ -507,11 +519,14 @@ class RunStart(_message.Message):
     STDIN_FIELD_NUMBER: _builtins.int
     TERMINAL_FIELD_NUMBER: _builtins.int
     DETACH_FIELD_NUMBER: _builtins.int
+    JOB_ID_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     working_dir: _builtins.str
     stdin: _builtins.bool
     detach: _builtins.bool
     """the call ends when the command has started"""
+    job_id: _builtins.str
+    """from DeployStack: start this job. Then only `stdin`, `terminal` and `detach` count"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names; the first that exists counts"""
@@ -544,12 +559,15 @@ class RunStart(_message.Message):
         stdin: _builtins.bool = ...,
         terminal: Global___TerminalSize | None = ...,
         detach: _builtins.bool = ...,
+        job_id: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "job_id", b"job_id", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "job_id", b"job_id", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
+    _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__job_id) -> _WhichOneofReturnType__job_id | None: ...
 
 Global___RunStart: _TypeAlias = RunStart  # noqa: Y015
 

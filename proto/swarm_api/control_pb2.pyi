@@ -843,7 +843,7 @@ class PreviewNodeChangesResponse(_message.Message):
 
     @_builtins.property
     def outages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """a sentence for each service with tasks that no other node could take"""
+        """a sentence for each service with tasks that no other node could take, or a one-shot that is cut short"""
 
     @_builtins.property
     def moves(self) -> _containers.RepeatedCompositeFieldContainer[Global___MoveVolumesRequest]:
@@ -1160,6 +1160,8 @@ class ServiceProgress(_message.Message):
         """only from WaitServices: the write was rolled back, or replaced before it had converged"""
         VERDICT_REMOVED: ServiceProgress._Verdict.ValueType  # 8
         """it was removed and has no container left, or it never existed"""
+        VERDICT_STARTED: ServiceProgress._Verdict.ValueType  # 9
+        """only for GOAL_STARTED; a `reason` says what has gone wrong since"""
 
     class Verdict(_Verdict, metaclass=_VerdictEnumTypeWrapper):
         """The manager's judgement of a service. Only WAITING is expected to change without anyone's help."""
@@ -1182,6 +1184,8 @@ class ServiceProgress(_message.Message):
     """only from WaitServices: the write was rolled back, or replaced before it had converged"""
     VERDICT_REMOVED: ServiceProgress.Verdict.ValueType  # 8
     """it was removed and has no container left, or it never existed"""
+    VERDICT_STARTED: ServiceProgress.Verdict.ValueType  # 9
+    """only for GOAL_STARTED; a `reason` says what has gone wrong since"""
 
     WANTED_FIELD_NUMBER: _builtins.int
     RUNNING_FIELD_NUMBER: _builtins.int
@@ -1339,15 +1343,40 @@ class WaitServicesRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Goal:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _GoalEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[WaitServicesRequest._Goal.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        GOAL_UNSPECIFIED: WaitServicesRequest._Goal.ValueType  # 0
+        """the usual verdicts"""
+        GOAL_STARTED: WaitServicesRequest._Goal.ValueType  # 1
+        """`up -d`: VERDICT_STARTED once every slot has started the release, whatever became of it"""
+        GOAL_WORKING: WaitServicesRequest._Goal.ValueType  # 2
+        """`up --wait`: VERDICT_FAILED also for a service that is unhealthy or keeps crashing"""
+
+    class Goal(_Goal, metaclass=_GoalEnumTypeWrapper):
+        """The waits of docker compose. They fail as soon as a dependency has failed, or only a user can help."""
+
+    GOAL_UNSPECIFIED: WaitServicesRequest.Goal.ValueType  # 0
+    """the usual verdicts"""
+    GOAL_STARTED: WaitServicesRequest.Goal.ValueType  # 1
+    """`up -d`: VERDICT_STARTED once every slot has started the release, whatever became of it"""
+    GOAL_WORKING: WaitServicesRequest.Goal.ValueType  # 2
+    """`up --wait`: VERDICT_FAILED also for a service that is unhealthy or keeps crashing"""
+
     SERVICES_FIELD_NUMBER: _builtins.int
     MAX_WAIT_FIELD_NUMBER: _builtins.int
     STABLE_FOR_FIELD_NUMBER: _builtins.int
     SEEN_DIGEST_FIELD_NUMBER: _builtins.int
     SINCE_VERSION_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
     seen_digest: _builtins.str
     """to follow the progress: answer when, and only when, the `digest` is no longer this one"""
     since_version: _builtins.int
     """the `version` of the write to judge; 0: the latest write to each service"""
+    until: Global___WaitServicesRequest.Goal.ValueType
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """whole ids or names; one that is being removed has only its id"""
@@ -1368,12 +1397,15 @@ class WaitServicesRequest(_message.Message):
         stable_for: _duration_pb2.Duration | None = ...,
         seen_digest: _builtins.str = ...,
         since_version: _builtins.int = ...,
+        until: Global___WaitServicesRequest.Goal.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["max_wait", b"max_wait", "stable_for", b"stable_for"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_until", b"_until", "max_wait", b"max_wait", "stable_for", b"stable_for", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_wait", b"max_wait", "seen_digest", b"seen_digest", "services", b"services", "since_version", b"since_version", "stable_for", b"stable_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_until", b"_until", "max_wait", b"max_wait", "seen_digest", b"seen_digest", "services", b"services", "since_version", b"since_version", "stable_for", b"stable_for", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__until: _TypeAlias = _typing.Literal["until"]  # noqa: Y015
+    _WhichOneofArgType__until: _TypeAlias = _typing.Literal["_until", b"_until"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__until) -> _WhichOneofReturnType__until | None: ...
 
 Global___WaitServicesRequest: _TypeAlias = WaitServicesRequest  # noqa: Y015
 
@@ -1603,12 +1635,18 @@ class ChangeServicesRequest(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    AS_COMPOSE_FIELD_NUMBER: _builtins.int
     action: Global___ChangeServicesRequest.Action.ValueType
     """required"""
     stack: _builtins.str
     """the name of a stack, to follow the rules of docker compose"""
     request_id: _builtins.str
     """a request that is repeated with the same id is done once"""
+    as_compose: _builtins.bool
+    """With `stack`: no targets means the active services of `file`, what is not deployed is no error, and a start runs
+    finished services again.
+    """
     @_builtins.property
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesRequest.Target]:
         """with `stack`, none means all its services; a stop or a start then skips jobs"""
@@ -1616,6 +1654,10 @@ class ChangeServicesRequest(_message.Message):
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """of a stop or a restart: replaces that of the present containers"""
+
+    @_builtins.property
+    def file(self) -> Global___ComposeOutline:
+        """With `stack` and no targets: warn of the services that this file lacks, and start no finished one of an inactive profile."""
 
     def __init__(
         self,
@@ -1625,12 +1667,16 @@ class ChangeServicesRequest(_message.Message):
         stack: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         request_id: _builtins.str = ...,
+        file: Global___ComposeOutline | None = ...,
+        as_compose: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "as_compose", b"as_compose", "file", b"file", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "request_id", b"request_id", "stack", b"stack", "stop_grace_period", b"stop_grace_period", "targets", b"targets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "action", b"action", "as_compose", b"as_compose", "file", b"file", "request_id", b"request_id", "stack", b"stack", "stop_grace_period", b"stop_grace_period", "targets", b"targets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__as_compose: _TypeAlias = _typing.Literal["as_compose"]  # noqa: Y015
+    _WhichOneofArgType__as_compose: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__as_compose) -> _WhichOneofReturnType__as_compose | None: ...
 
 Global___ChangeServicesRequest: _TypeAlias = ChangeServicesRequest  # noqa: Y015
 
@@ -3878,6 +3924,11 @@ class DeployStackRequest(_message.Message):
     IS_BEFORE_0_5_FIELD_NUMBER: _builtins.int
     MISSING_INPUTS_FIELD_NUMBER: _builtins.int
     OUTLINES_FIELD_NUMBER: _builtins.int
+    AS_COMPOSE_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    REGISTRY_LOGINS_FIELD_NUMBER: _builtins.int
+    REFRESH_IMAGES_FIELD_NUMBER: _builtins.int
+    ONE_OFF_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3909,6 +3960,10 @@ class DeployStackRequest(_message.Message):
     """the caller acts on `upload` in the answer"""
     is_before_0_5: _builtins.bool
     """set by the manager that receives the call, from the client's version"""
+    as_compose: _builtins.bool
+    """As docker compose does: run finished services again, and refuse the deploy if an image cannot be had or pulled."""
+    refresh_images: _builtins.bool
+    """pin each service to what the name of its image stands for now"""
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -3975,6 +4030,18 @@ class DeployStackRequest(_message.Message):
     def outlines(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataOutline]:
         """in the place of the `data` of some `configs`; see `missing_pieces`"""
 
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """for the containers that it replaces; unset: that of each service"""
+
+    @_builtins.property
+    def registry_logins(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.SecretSpec]:
+        """stored with the deploy, each as `CreateServiceRequest.registry_login` is"""
+
+    @_builtins.property
+    def one_off(self) -> Global___OneOffCommand:
+        """Makes a one-off job from one of `services`, which is not deployed. The others are deployed unless they run."""
+
     def __init__(
         self,
         *,
@@ -4009,23 +4076,34 @@ class DeployStackRequest(_message.Message):
         is_before_0_5: _builtins.bool | None = ...,
         missing_inputs: _follow_state_pb2.MissingInputs | None = ...,
         outlines: _abc.Iterable[Global___DataOutline] | None = ...,
+        as_compose: _builtins.bool | None = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
+        registry_logins: _abc.Iterable[_specs_pb2.SecretSpec] | None = ...,
+        refresh_images: _builtins.bool | None = ...,
+        one_off: Global___OneOffCommand | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__as_compose: _TypeAlias = _typing.Literal["as_compose"]  # noqa: Y015
+    _WhichOneofArgType__as_compose: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose"]  # noqa: Y015
     _WhichOneofReturnType__can_upload: _TypeAlias = _typing.Literal["can_upload"]  # noqa: Y015
     _WhichOneofArgType__can_upload: _TypeAlias = _typing.Literal["_can_upload", b"_can_upload"]  # noqa: Y015
     _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
     _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
     _WhichOneofReturnType__is_before_0_5: _TypeAlias = _typing.Literal["is_before_0_5"]  # noqa: Y015
     _WhichOneofArgType__is_before_0_5: _TypeAlias = _typing.Literal["_is_before_0_5", b"_is_before_0_5"]  # noqa: Y015
+    _WhichOneofReturnType__refresh_images: _TypeAlias = _typing.Literal["refresh_images"]  # noqa: Y015
+    _WhichOneofArgType__refresh_images: _TypeAlias = _typing.Literal["_refresh_images", b"_refresh_images"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
     _WhichOneofArgType__stack_version: _TypeAlias = _typing.Literal["_stack_version", b"_stack_version"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__as_compose) -> _WhichOneofReturnType__as_compose | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__can_upload) -> _WhichOneofReturnType__can_upload | None: ...
     @_typing.overload
@@ -4033,9 +4111,63 @@ class DeployStackRequest(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_before_0_5) -> _WhichOneofReturnType__is_before_0_5 | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__refresh_images) -> _WhichOneofReturnType__refresh_images | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
+
+@_typing.final
+class OneOffCommand(_message.Message):
+    """What a one-off job does otherwise than its service. It starts when Containers.Run is called with its `job_id`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    ENTRYPOINT_FIELD_NUMBER: _builtins.int
+    ENV_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    WORKING_DIR_FIELD_NUMBER: _builtins.int
+    STDIN_FIELD_NUMBER: _builtins.int
+    TTY_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """the full name"""
+    user: _builtins.str
+    working_dir: _builtins.str
+    stdin: _builtins.bool
+    tty: _builtins.bool
+    @_builtins.property
+    def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty: the service's"""
+
+    @_builtins.property
+    def entrypoint(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty: the service's"""
+
+    @_builtins.property
+    def env(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """KEY=VALUE, added to the service's"""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        command: _abc.Iterable[_builtins.str] | None = ...,
+        entrypoint: _abc.Iterable[_builtins.str] | None = ...,
+        env: _abc.Iterable[_builtins.str] | None = ...,
+        user: _builtins.str = ...,
+        working_dir: _builtins.str = ...,
+        stdin: _builtins.bool = ...,
+        tty: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "entrypoint", b"entrypoint", "env", b"env", "service", b"service", "stdin", b"stdin", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OneOffCommand: _TypeAlias = OneOffCommand  # noqa: Y015
 
 @_typing.final
 class DataOutline(_message.Message):
@@ -4313,6 +4445,7 @@ class RemoveStackRequest(_message.Message):
     REMOVE_VOLUMES_FIELD_NUMBER: _builtins.int
     AS_PROJECT_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ONLY_ENDED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     request_id: _builtins.str
@@ -4324,6 +4457,8 @@ class RemoveStackRequest(_message.Message):
     """as `down`: `id` is a name, the stack need not exist, and one-off commands count as orphans"""
     dry_run: _builtins.bool
     """return the changes without making them"""
+    only_ended: _builtins.bool
+    """as `docker compose rm`: keep the services that have not stopped or finished"""
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """unset: that of each service"""
@@ -4353,12 +4488,15 @@ class RemoveStackRequest(_message.Message):
         remove_volumes: _builtins.bool = ...,
         as_project: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        only_ended: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["file", b"file", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_ended", b"_only_ended", "file", b"file", "only_ended", b"only_ended", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_project", b"as_project", "dry_run", b"dry_run", "file", b"file", "id", b"id", "keep_services", b"keep_services", "remove_orphans", b"remove_orphans", "remove_volumes", b"remove_volumes", "request_id", b"request_id", "services", b"services", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_ended", b"_only_ended", "as_project", b"as_project", "dry_run", b"dry_run", "file", b"file", "id", b"id", "keep_services", b"keep_services", "only_ended", b"only_ended", "remove_orphans", b"remove_orphans", "remove_volumes", b"remove_volumes", "request_id", b"request_id", "services", b"services", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__only_ended: _TypeAlias = _typing.Literal["only_ended"]  # noqa: Y015
+    _WhichOneofArgType__only_ended: _TypeAlias = _typing.Literal["_only_ended", b"_only_ended"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__only_ended) -> _WhichOneofReturnType__only_ended | None: ...
 
 Global___RemoveStackRequest: _TypeAlias = RemoveStackRequest  # noqa: Y015
 
@@ -4573,6 +4711,8 @@ class DeployStackResponse(_message.Message):
     UPLOAD_FIELD_NUMBER: _builtins.int
     MISSING_PIECES_FIELD_NUMBER: _builtins.int
     UNSTORED_BYTES_FIELD_NUMBER: _builtins.int
+    DECIDED_AT_FIELD_NUMBER: _builtins.int
+    JOB_ID_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4586,6 +4726,8 @@ class DeployStackResponse(_message.Message):
     """of the state after this write, for `since_version` of WaitServices; 0 in a dry run"""
     unstored_bytes: _builtins.int
     """only with `outlines`: the managers have yet to store so much of the files; repeat the request"""
+    job_id: _builtins.str
+    """only with `one_off`"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     @_builtins.property
@@ -4616,6 +4758,10 @@ class DeployStackResponse(_message.Message):
     def missing_pieces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """only with `outlines`: nothing was done yet; send these, and repeat the request"""
 
+    @_builtins.property
+    def decided_at(self) -> _timestamp_pb2.Timestamp:
+        """only with `as_compose`: by the cluster's clock"""
+
     def __init__(
         self,
         *,
@@ -4634,12 +4780,16 @@ class DeployStackResponse(_message.Message):
         upload: Global___FolderUpload | None = ...,
         missing_pieces: _abc.Iterable[_builtins.bytes] | None = ...,
         unstored_bytes: _builtins.int = ...,
+        decided_at: _timestamp_pb2.Timestamp | None = ...,
+        job_id: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["upload", b"upload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "decided_at", b"decided_at", "job_id", b"job_id", "upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
+    _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__job_id) -> _WhichOneofReturnType__job_id | None: ...
 
 Global___DeployStackResponse: _TypeAlias = DeployStackResponse  # noqa: Y015
 

@@ -14,7 +14,19 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "ChangeServicesRequest.as_compose": "'swarm-cli compose'",
+    "ChangeServicesRequest.file": "'swarm-cli compose'",
+    "DeployStackRequest.as_compose": "'swarm-cli compose'",
+    "DeployStackRequest.one_off": "'swarm-cli compose'",
+    "DeployStackRequest.stop_grace_period": "'swarm-cli compose'",
+    "FindTaskRequest.only_deployed": "'swarm-cli compose'",
+    "RemoveStackRequest.only_ended": "'swarm-cli compose'",
+    "RunStart.job_id": "'swarm-cli compose'",
+    "WaitServicesRequest.until": "'swarm-cli compose'",
+    "DeployStackRequest.refresh_images": "Resolving all images of a deploy again",
+    "DeployStackRequest.registry_logins": "A login that comes with a deploy",
+}
 
 _FEATURES_OF_0_6 = {
     "DeployStackRequest.overwrite_files": "Overwriting the files of a written folder",

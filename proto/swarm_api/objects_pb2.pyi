@@ -874,6 +874,7 @@ class ContainerStatus(_message.Message):
     WRITTEN_BINDS_FIELD_NUMBER: _builtins.int
     USUAL_FIRST_CHECK_MS_FIELD_NUMBER: _builtins.int
     UNSENT_FILES_FIELD_NUMBER: _builtins.int
+    HAS_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -888,6 +889,8 @@ class ContainerStatus(_message.Message):
     """its process is gone or ends with its machine; the task counts as running until the engine says how it ended"""
     usual_first_check_ms: _builtins.int
     """Its health is checked early. Otherwise the first check would have come so long after its start."""
+    has_health_check: _builtins.bool
+    """from its spec or its image; not set by workers of 0.6"""
     @_builtins.property
     def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
         """those that are kept if they get data"""
@@ -930,12 +933,15 @@ class ContainerStatus(_message.Message):
         written_binds: _abc.Iterable[_builtins.str] | None = ...,
         usual_first_check_ms: _builtins.int = ...,
         unsent_files: _abc.Iterable[_builtins.str] | None = ...,
+        has_health_check: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check", "has_health_check", b"has_health_check", "image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "unsent_files", b"unsent_files", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check", "anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "has_health_check", b"has_health_check", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "unsent_files", b"unsent_files", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__has_health_check: _TypeAlias = _typing.Literal["has_health_check"]  # noqa: Y015
+    _WhichOneofArgType__has_health_check: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_health_check) -> _WhichOneofReturnType__has_health_check | None: ...
 
 Global___ContainerStatus: _TypeAlias = ContainerStatus  # noqa: Y015
 
@@ -1084,6 +1090,7 @@ class TaskStatus(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     IMAGE_REFUSED_FIELD_NUMBER: _builtins.int
     PULL_FAILED_FIELD_NUMBER: _builtins.int
+    START_FAILED_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -1109,6 +1116,8 @@ class TaskStatus(_message.Message):
     """REJECTED: no node has its image, and its registry lacks it or wants a login"""
     pull_failed: _builtins.bool
     """REJECTED: its image could not be pulled, for that or any other reason"""
+    start_failed: _builtins.bool
+    """FAILED: the engine could not start its program, or a post_start hook has failed"""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1154,10 +1163,11 @@ class TaskStatus(_message.Message):
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
         image_refused: _builtins.bool | None = ...,
         pull_failed: _builtins.bool | None = ...,
+        start_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "container", b"container", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "container", b"container", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__image_refused: _TypeAlias = _typing.Literal["image_refused"]  # noqa: Y015
     _WhichOneofArgType__image_refused: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused"]  # noqa: Y015
@@ -1165,12 +1175,16 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__pull_failed: _TypeAlias = _typing.Literal["_pull_failed", b"_pull_failed"]  # noqa: Y015
     _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015
+    _WhichOneofReturnType__start_failed: _TypeAlias = _typing.Literal["start_failed"]  # noqa: Y015
+    _WhichOneofArgType__start_failed: _TypeAlias = _typing.Literal["_start_failed", b"_start_failed"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__image_refused) -> _WhichOneofReturnType__image_refused | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pull_failed) -> _WhichOneofReturnType__pull_failed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__roll_call_ns) -> _WhichOneofReturnType__roll_call_ns | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__start_failed) -> _WhichOneofReturnType__start_failed | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 
@@ -1981,6 +1995,7 @@ class Service(_message.Message):
     FILE_OVERWRITE_FIELD_NUMBER: _builtins.int
     FOLDER_VERSIONS_FIELD_NUMBER: _builtins.int
     LARGE_FILES_FIELD_NUMBER: _builtins.int
+    FINISHED_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -2002,6 +2017,8 @@ class Service(_message.Message):
     """a user has let the requested rebalance exceed disruption budgets"""
     default_memory_bytes: _builtins.int
     """The memory limit that it last had from its namespace. It keeps that until its containers change."""
+    finished_before_stop: _builtins.bool
+    """counts while it is stopped, which removes the tasks that would tell"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2112,12 +2129,15 @@ class Service(_message.Message):
         file_overwrite: Global___FileOverwrite | None = ...,
         folder_versions: Global___FolderVersions | None = ...,
         large_files: Global___LargeFiles | None = ...,
+        finished_before_stop: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_finished_before_stop", b"_finished_before_stop", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "finished_before_stop", b"finished_before_stop", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_finished_before_stop", b"_finished_before_stop", "autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "file_overwrite", b"file_overwrite", "finished_before_stop", b"finished_before_stop", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__finished_before_stop: _TypeAlias = _typing.Literal["finished_before_stop"]  # noqa: Y015
+    _WhichOneofArgType__finished_before_stop: _TypeAlias = _typing.Literal["_finished_before_stop", b"_finished_before_stop"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__finished_before_stop) -> _WhichOneofReturnType__finished_before_stop | None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
 

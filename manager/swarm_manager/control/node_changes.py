@@ -24,6 +24,7 @@ from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
+from swarm_manager.core.orchestrate.workloads.one_shots import cut_short
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView
@@ -46,9 +47,10 @@ class NodeChangeRpcs(ServicerBase):
         found, is_visible = impact(view, changes), sees(view)
         refusals = blockers(view, changes, is_visible)
         stranded = (describe_stranded(view, stranded, is_visible) for stranded in found.stranded)
+        outages = (describe_outage(outage, is_visible) for outage in found.outages)
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
-            outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
+            outages=dict.fromkeys([*outages, *cut_short(view, filter(is_visible, found.moving + found.stopping))]),
             moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),

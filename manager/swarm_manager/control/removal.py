@@ -10,6 +10,7 @@ from swarm_api.control_pb2 import (
     RemoveStackResponse,
     StackChange,
 )
+from swarm_api.images.registry_logins import login_namespace, logins_among
 from swarm_api.kinds import (
     CONFIG,
     NETWORK,
@@ -25,6 +26,7 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_manager.control.archive_parts import keep_folders
@@ -37,6 +39,8 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
 from swarm_manager.control.writes import rehearse, write
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
 from swarm_manager.core.project_files.deployed_folders import (
     config_names,
     folders_to_keep,
@@ -44,6 +48,7 @@ from swarm_manager.core.project_files.deployed_folders import (
     stack_configs,
 )
 from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -99,6 +104,10 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     # Other services matter only because they keep the volumes that they mount.
     services = list(view.services.values()) if request.remove_volumes else members_of(view, SERVICE, name)
     hidden = set(map(name_of, services)) - set(map(name_of, filter(sees(view), services)))
+    if request.only_ended:
+        request = _for_ended(view, request, name)
+        if not request.services:
+            return RemoveStackResponse()
     try:
         removal = StackRemoval(request, name, services, hidden)
     except ValueError as error:
@@ -125,6 +134,27 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     return response
 
 
+def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:
+    """Return a request that names those of its services which have ended."""
+    active = [entry.name for entry in request.file.services if not entry.inactive]
+    meant = set(request.services or active)
+    ended = (service for service in visible_members(view, SERVICE, stack) if _has_ended(view, service))
+    narrowed = copy_of(request)
+    narrowed.services[:] = [
+        name for name in map(name_of, ended) if name in meant or not (meant or request.HasField("file"))
+    ]
+    narrowed.keep_services.extend(set(map(name_of, members_of(view, SERVICE, stack))).difference(narrowed.services))
+    return narrowed
+
+
+def _has_ended(view: View, service: Service) -> bool:
+    """Return whether it was stopped, or its tasks are over and are not started again."""
+    report = progress(view, service.id)
+    is_idle = not is_under_way(view, service) and not service.spec.HasField("schedule")
+    has_ended = is_stopped(service.spec) or (is_idle and report.verdict != report.VERDICT_WAITING)
+    return has_ended and not service.pending_delete
+
+
 def _remove_members(
     view: View, changes: ChangeSetBuilder, request: RemoveStackRequest, stack: str, removal: StackRemoval
 ) -> list[StackChange]:
@@ -137,7 +167,12 @@ def _remove_members(
     services = [service for service in members_of(view, SERVICE, stack) if name_of(service) in names]
     networks = unused(NETWORK)
     kept_files, records = _keep_files(view, changes, request, stack, names)
-    data_objects = [*unused(SECRET), *(config for config in unused(CONFIG) if name_of(config) not in kept_files)]
+    secrets = [
+        secret
+        for secret in unused(SECRET)
+        if login_namespace(name_of(secret)) not in removal.kept or not logins_among([secret])
+    ]
+    data_objects = [*secrets, *(config for config in unused(CONFIG) if name_of(config) not in kept_files)]
     for obj in (*services, *networks):
         removed = leaving(obj)
         if isinstance(removed, Service):

@@ -12,7 +12,9 @@ from swarm_api.control_pb2 import (
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError, plan_action
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.modes import is_stopped
+from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError
 
 from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks
 from swarm_manager.control.checks.service_checks import resolve_spec
@@ -20,6 +22,8 @@ from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
+from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, RefusedError
@@ -42,7 +46,7 @@ class ServiceChangeRpcs(ServicerBase):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
             try:
-                steps, response = plan_action(request, _candidates(snapshot, request))
+                steps, response = _planned(snapshot, request)
             except UnknownServiceError as error:
                 raise NotFoundError(str(error)) from None
             except ActionError as error:
@@ -64,7 +68,7 @@ class ServiceChangeRpcs(ServicerBase):
         if self._own_file_warnings is not None and request.action in (request.ACTION_STOP, request.ACTION_RESTART):
             view = self._store.snapshot
             with suppress(ManagerError, UnknownServiceError, ActionError):  # the decision refuses
-                steps, _ = plan_action(request, _candidates(view, request))
+                steps, _ = _planned(view, request)
                 return await self._own_file_warnings(view, [step.service for step in steps])
         return []
 
@@ -93,12 +97,16 @@ class ServiceChangeRpcs(ServicerBase):
         return reply
 
 
+def _planned(view: View, request: ChangeServicesRequest) -> tuple[list[Step], ChangeServicesResponse]:
+    return plan_in_project(view, request, _candidates(view, request))
+
+
 def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:
     stack = request.stack
     if not stack:
         return [find(view, SERVICE, target.service) for target in request.targets]
     members = [found for found in visible(view, SERVICE) if found.spec.annotations.labels.get(STACK_LABEL) == stack]
-    if not members:
+    if not members and not request.as_compose:
         find(view, STACK, stack)  # its error suggests a similar name
     return members
 
@@ -111,6 +119,11 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
         changed = restarted(service, caller_name(), changes.now)
     else:
         changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
+    is_stop = is_stopped(changed.spec) and not is_stopped(service.spec)
+    if is_stop and has_finished(view, service) and cluster_version(view.cluster) >= Release(0, 7):
+        changed.finished_before_stop = True
+    elif is_stop:
+        changed.ClearField("finished_before_stop")
     if request.HasField("stop_grace_period"):
         changed = with_grace(changed, request.stop_grace_period)
     changed = accepting_rollback(view, changed)

@@ -29,14 +29,14 @@ def with_login(request: CreateServiceRequest | UpdateServiceRequest, decide: Dec
 
     def decide_both(snapshot: Snapshot, changes: ChangeSetBuilder) -> R:
         reply = decide(snapshot, changes)
-        reply.warnings.extend(_store(snapshot, changes, request.registry_login))
+        reply.warnings.extend(store_login(snapshot, changes, request.registry_login))
         reply.login_stored = True
         return reply
 
     return decide_both if request.HasField("registry_login") else decide
 
 
-def _store(snapshot: Snapshot, changes: ChangeSetBuilder, login: SecretSpec) -> list[str]:
+def store_login(snapshot: Snapshot, changes: ChangeSetBuilder, login: SecretSpec) -> list[str]:
     """Create or replace the secret, and return the warnings."""
     name = login.annotations.name
     if not (registry := login.annotations.labels.get(REGISTRY_LABEL)):

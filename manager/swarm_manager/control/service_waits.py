@@ -52,7 +52,9 @@ def _check(request: WaitServicesRequest) -> None:
 def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -> WaitServicesResponse:
     stable_ns = duration_ns(request.stable_for) if request.HasField("stable_for") else STABLE_NS
     response, digest, is_visible = WaitServicesResponse(version=view.index), sha256(), sees(view)
-    wait = Wait(since, bool(request.since_version), stable_ns, is_visible)
+    awaited = filter(None, (view.referred_to(SERVICE, reference) for reference in request.services))
+    ids = {service.id for service in awaited if is_visible(service)} if request.until else ()
+    wait = Wait(since, bool(request.since_version), stable_ns, is_visible, request.until, ids)
     for reference in dict.fromkeys(request.services):
         found = response.progress[reference]
         service = view.referred_to(SERVICE, reference)

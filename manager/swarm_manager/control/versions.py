@@ -9,7 +9,8 @@ Theory of operation
 
     An old version is kept as long as something can need it: a live task, or a service's spec, previous spec, history
     or stable spec during a canary, or a revision of its stack.  The next update of the name, and its removal, delete
-    the versions that nothing needs.  A service pinned to an old version (`NAME@VERSION`) does not follow.
+    the versions that nothing needs.  A service pinned to an old version (`NAME@VERSION`) does not follow, and
+    neither does the job of a `run`, whose command must run only once.
 """
 
 from collections.abc import Iterator
@@ -48,8 +49,7 @@ class DataUpdate(Generic[D]):
         if self.replaced is None:
             changes.update(self.current)
             return
-        needed = {found for container in _containers(view) for found in data_references(container)}
-        needed.update(one for stack in view.stacks.values() for revision in stack.history for one in revision.data_ids)
+        needed = _needed_versions(view)
         for version in (*versions_of(view, self.current), self.replaced):
             if version.id not in needed:
                 changes.delete(version)
@@ -85,8 +85,31 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
     replaced.spec.annotations.name += f"{VERSION_SEPARATOR}{existing.meta.version.index}"
     replaced.replaced_by = current.id
     readers = (user for user in users_of(view, existing.id) if existing.id in data_references(user.spec.task.container))
-    users = tuple(_following(user, existing.id, current.id, at) for user in readers)
+    users = tuple(_following(user, existing.id, current.id, at) for user in readers if not user.spec.task.one_off)
     return DataUpdate(current, replaced, users)
+
+
+def side_version(view: View, changes: ChangeSetBuilder, current: D, spec: SecretSpec | ConfigSpec) -> D:
+    """Return a version with this spec that counts as an old one, so that the users of `current` keep what they have."""
+    for version in versions_of(view, current):
+        has_same_content = (version.spec.data, version.spec.templating) == (spec.data, spec.templating)
+        if has_same_content and isinstance(version, type(current)):
+            return version
+    side = type(current)(id=new_id(), replaced_by=current.id)
+    side.spec.CopyFrom(spec)  # type: ignore[arg-type]  # the spec of this kind
+    side.spec.annotations.name += f"{VERSION_SEPARATOR}{view.index}-run"
+    needed = _needed_versions(view)
+    for version in versions_of(view, current):
+        if version.id not in needed:
+            changes.delete(version)
+    changes.create(side)
+    return side
+
+
+def _needed_versions(view: View) -> set[str]:
+    needed = {found for container in _containers(view) for found in data_references(container)}
+    needed.update(one for stack in view.stacks.values() for revision in stack.history for one in revision.data_ids)
+    return needed
 
 
 def _former_names(obj: Any) -> list[str]:

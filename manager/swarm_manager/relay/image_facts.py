@@ -10,13 +10,14 @@ from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.choice import Copies, Resolved, Wish
 from swarm_api.images.image_names import digest_in, is_digest, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import is_down_note, noted_digest, service_in
+from swarm_api.images.registry_logins import login_name
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
 from swarm_api.states import has_engine
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform, RegistrySources
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
@@ -62,6 +63,7 @@ class ImageFacts:
         self._is_closed = False
         self._refusals: set[str] = set()  # those problems that are a node's final answer
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
+        self.deployed_logins: dict[str, SecretSpec] = {}  # likewise those of a deploy, by their names
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
 
@@ -131,11 +133,13 @@ class ImageFacts:
 
     def resolve(self, service: str, image: str) -> Resolved:
         """What the registry names now. Services with the same logins share the answer."""
-        request = ResolveImageRequest(
-            image=image, sources=sources_of(self._store.snapshot, service, image, self.new_login)
-        )
+        request = ResolveImageRequest(image=image, sources=self._sources(service, image))
         silent = Resolved(problem=f"The registry of {image} did not answer in time.")
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
+
+    def _sources(self, service: str, image: str) -> RegistrySources:
+        own = self.deployed_logins.get(login_name(service, parse_image(image).registry))
+        return sources_of(self._store.snapshot, service, image, own or self.new_login)
 
     def is_refused(self, service: str, image: str) -> bool:
         """Say whether a node was refused by the registry, or could not reach it. A slow one tells nothing."""
@@ -164,7 +168,7 @@ class ImageFacts:
     def _describe(self, service: str, image: str, digest: str) -> Resolved:
         request = ResolveImageRequest(
             image=f"{parse_image(image).repository}@{digest}",
-            sources=sources_of(self._store.snapshot, service, image, self.new_login),
+            sources=self._sources(service, image),
             needs_platforms=True,
         )
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())

@@ -6,71 +6,38 @@ Theory of operation
     output is lost.  Three parties remove the job, because each of them may die: the manager that serves the user
     does so when the user leaves; the node stops the container when its tunnel ends; and the leader removes a
     one-off job whose task has ended, or has not started for an hour (core/orchestrate/workloads/jobs.py).
+
+    The job is made from a deployed service, or by a deploy from a compose file (control/stack_runs.py).
 """
 
-import secrets
 from collections.abc import AsyncIterator
 
-from swarm_api.containers_pb2 import RunStart
-from swarm_api.naming import MAX_NAME_LENGTH
-from swarm_api.objects_pb2 import Task, TaskStatus
-from swarm_api.routing.labels.options import is_router_label
-from swarm_api.spec.networks import shared_service
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_over, is_wanted, message_of
-from swarm_api.types_pb2 import HealthConfig, Remedy, RestartPolicy, TaskState
+from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.control.one_off_specs import one_off_spec
+from swarm_manager.control.permitted import find, sees
+from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
 from swarm_manager.store.interface import Store
+
+__all__ = ["one_off_spec", "unstarted_job", "wait_until_ready"]
 
 _SPEAK_AFTER_S = 1.0
 
 
-def one_off_spec(service: ServiceSpec, start: RunStart) -> ServiceSpec:
-    """The job that runs the command: the service's task, but without its names, addresses and health check.
-
-    All else in a service's spec, such as ports, routes and backups, is for tasks that stay, so the job has none of it.
-    """
-    _refuse_sidecar(service)
-    spec = ServiceSpec(annotations=service.annotations, task=service.task)
-    spec.task.ClearField("standalone")
-    _drop_router_labels(spec)
-    suffix = f"_run_{secrets.token_hex(3)}"
-    spec.annotations.name = service.annotations.name[: MAX_NAME_LENGTH - len(suffix)] + suffix
-    spec.replicated_job.max_concurrent = spec.replicated_job.total_completions = 1
-    spec.task.one_off = True
-    spec.task.restart.CopyFrom(RestartPolicy(condition=RestartPolicy.CONDITION_NONE))
-    for attachment in spec.task.networks:
-        attachment.ClearField("aliases")
-        attachment.ClearField("addresses")
-    container = spec.task.container
-    container.healthcheck.CopyFrom(HealthConfig(test=["NONE"]))
-    container.tty, container.open_stdin = start.HasField("terminal"), start.stdin
-    if start.entrypoint:
-        container.command[:] = start.entrypoint
-        container.ClearField("args")
-    if start.command:
-        container.args[:] = start.command
-    container.env.extend(start.env)
-    container.user = start.user or container.user
-    container.dir = start.working_dir or container.dir
-    return spec
-
-
-def _refuse_sidecar(service: ServiceSpec) -> None:
-    name = service.annotations.name
-    if partner := shared_service(service.task):
-        raise BadRequestError(
-            f"Service {name} shares the network of the service {partner}, which a one-off task cannot",
-            Remedy(action="Run the command in one of its tasks.", cli=f"use 'swarm-cli exec {name} COMMAND'"),
-        )
-
-
-def _drop_router_labels(spec: ServiceSpec) -> None:
-    """Keep a router that reads the labels itself from sending the service's requests to the command."""
-    for labels in (spec.annotations.labels, spec.task.container.labels):
-        for key in list(filter(is_router_label, labels)):
-            del labels[key]
+def unstarted_job(view: View, job_id: str) -> Service:
+    """Return the one-off job with this id; RefusedError if it is another service, or has been started."""
+    job = find(view, SERVICE, job_id)
+    states = (task.status.state for task in view.tasks_of_service(job.id).values())
+    if not job.spec.task.one_off or any(
+        TaskState.TASK_STATE_READY < state < TaskState.TASK_STATE_REJECTED for state in states
+    ):
+        raise RefusedError(f"{name_of(job)} is no command that waits for its start; deploy one with `one_off`.")
+    return job
 
 
 async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task | str]:
@@ -80,8 +47,12 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
     """
     said = ""
     async for commits in store.follow(store.snapshot.index, _SPEAK_AFTER_S, about=[service_id]):
-        if service_id not in store.snapshot.services:
+        if (job := store.snapshot.services.get(service_id)) is None:
             raise RefusedError("the task was removed before it started")
+        since = job.spec_version.index
+        starts = StartJudge(store.snapshot, since, store.clock.read().now_ns, sees(store.snapshot))
+        if failure := starts.dependency_failure(job):
+            raise RefusedError(f"the task cannot start, because {failure}")
         for task in store.snapshot.tasks_of_service(service_id).values():
             if task.status.data and not is_wanted(task):  # its replacement says what is wrong with the data
                 continue

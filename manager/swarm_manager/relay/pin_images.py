@@ -25,7 +25,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.schedule.image_platforms import image_digest
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
-from swarm_manager.errors import ManagerError
+from swarm_manager.errors import ManagerError, RefusedError
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
 from swarm_manager.relay.image_sources import Platforms
 from swarm_manager.relay.registries import require_image_for
@@ -57,6 +57,8 @@ class PinImages:
         facts = self._take_facts(key)
         if isinstance(prepared.request, CreateServiceRequest | UpdateServiceRequest):
             facts.new_login = prepared.request.registry_login
+        else:
+            facts.deployed_logins = {login.annotations.name: login for login in prepared.request.registry_logins}
         try:
             await self._pin(prepared, facts)
         finally:
@@ -102,6 +104,16 @@ class PinImages:
                 prepared.missing_images.append(name)
             if _is_nowhere(wish, choice, facts, built):
                 prepared.lacking_images.append(name)
+            if wish.is_deploy and prepared.request.as_compose and not wish.is_dry_run:
+                _refuse_failed_pull(wish, choice, is_nowhere=name in prepared.lacking_images)
+
+
+def _refuse_failed_pull(wish: Wish, choice: Choice, *, is_nowhere: bool) -> None:
+    """End the deploy before any change, as docker compose does. An old image is no answer to a pull."""
+    if is_nowhere or choice.has_failed_pull:
+        image, name = wish.spec.task.container.image, wish.spec.annotations.name
+        why = choice.warning or "No node has it."
+        raise RefusedError(f"The image {image} of {name} cannot be had, so nothing was changed. {why}")
 
 
 def _is_admitted(view: View, wish: Wish) -> bool:

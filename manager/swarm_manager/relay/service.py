@@ -31,6 +31,7 @@ from swarm_api.containers_pb2 import (
     ReadLogsResponse,
     ResizeTerminalRequest,
     RunRequest,
+    RunStart,
     SignaledTask,
     SignalServicesRequest,
     SignalTaskRequest,
@@ -60,10 +61,10 @@ from swarm_manager.relay.log_history import PresentAndKeptLogs, WasMeant
 from swarm_manager.relay.log_lines import LogLinesCall
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall, selection_and_reads
-from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
+from swarm_manager.relay.one_off import one_off_spec, unstarted_job, wait_until_ready
 from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.relay.signals import SignalCall
-from swarm_manager.relay.targets import find_service, find_task
+from swarm_manager.relay.targets import find_service, find_task, is_outdated
 from swarm_manager.relay.trace.walk import Trace
 from swarm_manager.relay.usage import UsageCall
 from swarm_manager.relay.use_audit import Record, UseAudit, program_name
@@ -115,8 +116,11 @@ class ContainerRpcs:
     async def FindTask(self, request: FindTaskRequest) -> FindTaskResponse:
         """The task that one of the names stands for."""
         view = await self._store.catch_up()
-        task, is_choice = find_task(view, request.names)
-        return FindTaskResponse(task=redacted(task), node=view.name_of_node(task.node_id), is_choice=is_choice)
+        task, is_choice = find_task(view, request.names, only_deployed=request.only_deployed)
+        found = FindTaskResponse(task=redacted(task), node=view.name_of_node(task.node_id), is_choice=is_choice)
+        if is_outdated(view, task):
+            found.is_outdated = True
+        return found
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncIterator[bytes]:
         """What a command in a task's container writes, and how it ends."""
@@ -140,15 +144,10 @@ class ContainerRpcs:
         """What a command in a task of its own writes, and how it ends; then the task is removed."""
         first, requests = await split_first(requests, "input")
         start = first.start
-        service = find_service(await self._store.catch_up(), start.services)
-        admitted = admitted_spec(service)
-        spec = one_off_spec(admitted, start)
-        create = CreateServiceRequest(spec=spec, request_id=new_id())
-        job = CreateServiceResponse.FromString(await self._ask(CREATE_SERVICE, create)).service
+        job, note = await self._job_for(start)
         is_left_to_leader = False
         try:
-            if admitted != service.spec:
-                note = "the new release waits for its dependencies, so this command runs with the old one"
+            if note:
                 yield ProcessOutput(waits_for=note).SerializeToString()
             async for found in wait_until_ready(self._store, job.id):
                 if isinstance(found, str):
@@ -165,6 +164,19 @@ class ContainerRpcs:
             # A removal could reach the node before it sees the exit, and a success would count as a stop.
             if not is_left_to_leader:
                 self._background.start(self._remove(job))
+
+    async def _job_for(self, start: RunStart) -> tuple[Service, str]:
+        """Return the one-off job that a deploy has made, or make one, with what its user has to know."""
+        view = await self._store.catch_up()
+        if start.job_id:
+            return unstarted_job(view, start.job_id), ""
+        service = find_service(view, start.services)
+        admitted = admitted_spec(service)
+        create = CreateServiceRequest(spec=one_off_spec(admitted, start), request_id=new_id())
+        job = CreateServiceResponse.FromString(await self._ask(CREATE_SERVICE, create)).service
+        if admitted == service.spec:
+            return job, ""
+        return job, "the new release waits for its dependencies, so this command runs with the old one"
 
     async def StatPath(self, request: StatPathRequest) -> bytes:
         """What a path in a task's container is."""

@@ -7,24 +7,28 @@ from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_failure, is_over, is_wanted, message_of, problem_of
 from swarm_api.text.similar_names import did_you_mean
-from swarm_api.types_pb2 import TaskState
+from swarm_api.types_pb2 import Remedy, TaskState
 
 from swarm_manager.control.permitted import find, sees
+from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import search, tasks_at
 
 
-def find_task(view: View, names: Sequence[str]) -> tuple[Task, bool]:
+def find_task(view: View, names: Sequence[str], *, only_deployed: bool = False) -> tuple[Task, bool]:
     """The task that the first name that exists stands for, and whether others would do as well.
 
     A service's task is one that runs, on a node that is not down if possible.  Raises NotFoundError, RefusedError when
-    none runs, and BadRequestError for an ambiguous id.
+    none runs, and BadRequestError for an ambiguous id.  With `only_deployed`, it is none that `is_outdated`.
     """
     visible = sees(view)
     for name in names:
         if tasks := list(filter(visible, _of_service(view, name))):
-            return _running(view, name, tasks)
+            return _running(view, name, _of_last_deploy(view, name, tasks) if only_deployed else tasks)
         if (task := search(view, TASK, name, visible)) is not None:
             return task, False
     name = names[-1] if names else ""
@@ -48,6 +52,30 @@ def _of_service(view: View, name: str) -> Iterable[Task]:
     if (service := view.referred_to(SERVICE, name)) is not None:
         return view.tasks_of_service(service.id).values()
     return tasks_at(view, name)
+
+
+def is_outdated(view: View, task: Task) -> bool:
+    """Return whether the last deploy of the task's service was to replace its release."""
+    service = view.services.get(task.service_id)
+    return service is not None and (is_undone(view, service) or outdated_test(view, service)(task))
+
+
+def _of_last_deploy(view: View, name: str, tasks: Sequence[Task]) -> Sequence[Task]:
+    """Return those whose release was deployed last; RefusedError if only others run."""
+    started = list(filter(has_started, tasks))
+    if not started:
+        return tasks
+    if current := [task for task in started if not is_outdated(view, task)]:
+        return current
+    service = view.services[started[0].service_id]
+    why = service.update_status.message if is_undone(view, service) else progress(view, service.id).reason
+    raise RefusedError(
+        f"{name} runs only a release that the last deploy was to replace ({why.rstrip('.') or 'it has just begun'})",
+        Remedy(
+            action="Run the command in a task of its own, or enter the earlier release on purpose.",
+            cli=f"'swarm-cli compose run' uses the new release, and 'swarm-cli exec {name}' enters the earlier one",
+        ),
+    )
 
 
 def _running(view: View, name: str, tasks: Sequence[Task]) -> tuple[Task, bool]:

@@ -578,6 +578,7 @@ class Client:
         since_version: int = 0,
         after_proofs: bool = False,
         until_dead_end: bool = False,
+        until: str = "",
     ) -> "list[Convergence]":
         """Wait until the services (objects, ids or names) have converged, with tasks that ran for `stable_s` seconds.
 
@@ -589,6 +590,7 @@ class Client:
         `since_version` is the version of the write to judge; by default it is each service's latest write.  With
         `after_proofs`, the limited time that the manager gives new tasks to listen is added to `timeout_s`.  With
         `until_dead_end`, NotConvergedError comes as soon as an image is refused, or a program crashes at every start.
+        `until` is "started" or "working" for the waits of `docker compose up -d` and `--wait`.
         """
         from swarm_api.client.waiting import follow, past_reported_rollbacks, until_converged
 
@@ -601,7 +603,7 @@ class Client:
 
             return ConvergenceWaiter(self.connection, self.connection, ids).wait(timeout_s, stable_s, on_progress)
         limit_s = math.inf if timeout_s is None else timeout_s
-        answers = follow(self.connection, ids, limit_s, stable_s, since_version)
+        answers = follow(self.connection, ids, limit_s, stable_s, since_version, until)
         answers = past_reported_rollbacks(answers, self._reported_rollbacks, may_skip=not since_version)
         return until_converged(
             answers, ids, limit_s, on_progress, after_proofs=after_proofs, until_dead_end=until_dead_end

@@ -51,12 +51,14 @@ class Containers:
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
 
-    def find(self, *names: str) -> FindTaskResponse:
+    def find(self, *names: str, only_deployed: bool = False) -> FindTaskResponse:
         """The task that the first name that exists stands for: a service, SERVICE.SLOT, or a task's id.
 
-        PreconditionError when none of the service's tasks runs.
+        PreconditionError when none of the service's tasks runs or, with `only_deployed`, none of the last deploy.
         """
-        found: FindTaskResponse = self._call(lambda stub: stub.FindTask, FindTaskRequest(names=names))
+        request = FindTaskRequest(names=names, only_deployed=only_deployed or None)
+        self._connection.refuse_new_feature(request)
+        found: FindTaskResponse = self._call(lambda stub: stub.FindTask, request)
         return found
 
     def processes(self, task_id: str, ps_options: str = "") -> ListProcessesResponse:

@@ -131,6 +131,10 @@ class Collection(_Resource, Generic[O, S]):
         return found
 
 
+#: Returns the login to the registry of a service's image, as `registry_logins.own_login` makes it, or None.
+LoginFor = Callable[[ServiceSpec], SecretSpec | None]
+
+
 def _duration(seconds: int | None) -> Duration | None:
     return None if seconds is None else Duration(seconds=seconds)
 
@@ -144,9 +148,16 @@ class Services(Collection[Service, ServiceSpec]):
 
     _kind = SERVICE
 
-    def create(self, spec: ServiceSpec, *, on_warning: Callable[[str], None] | None = None) -> Service:
-        """Create a service; AlreadyExistsError when the name is taken. `on_warning` gets the managers' warnings."""
-        return self._write("CreateService", api.CreateServiceRequest(spec=spec, request_id=new_id()), on_warning)
+    def create(
+        self, spec: ServiceSpec, *, on_warning: Callable[[str], None] | None = None, login_for: LoginFor | None = None
+    ) -> Service:
+        """Create a service; AlreadyExistsError when the name is taken. `on_warning` gets the managers' warnings.
+
+        `login_for` returns the login to a registry that is stored for the service, if there is one.
+        """
+        login = login_for(spec) if login_for else None
+        request = api.CreateServiceRequest(spec=spec, request_id=new_id(), registry_login=login)
+        return self._write("CreateService", request, on_warning)
 
     def _write(self, rpc: str, request: Any, on_warning: Callable[[str], None] | None) -> Service:
         response = call_pinning(self._connection, rpc, request)
@@ -194,12 +205,14 @@ class Services(Collection[Service, ServiceSpec]):
         allow_mount_changes: bool | None = None,
         refresh_image: bool = False,
         on_warning: Callable[[str], None] | None = None,
+        login_for: LoginFor | None = None,
     ) -> Service:
         """Replace the spec of `service`; ConflictError when it changed since it was read.
 
         `canary`: update only these tasks until `promote`; None: as `spec.update.canary` says.
         `grace_s` replaces the time that the present containers have to stop.
-        `refresh_image` pins the service to what its image's name stands for now; `on_warning`: see `create`.
+        `refresh_image` pins the service to what its image's name stands for now.
+        `on_warning`, `login_for`: see `create`.
         `allow_mount_changes`: with False, a change that would hide data from the service is refused.
         """
         version = service.meta.version
@@ -209,6 +222,7 @@ class Services(Collection[Service, ServiceSpec]):
             spec=spec,
             canary=canary,
             refresh_image=refresh_image,
+            registry_login=login_for(spec) if login_for else None,
             allow_mount_changes=allow_mount_changes,
             stop_grace_period=_duration(grace_s),
             request_id=new_id(),
@@ -226,6 +240,7 @@ class Services(Collection[Service, ServiceSpec]):
         allow_mount_changes: bool | None = None,
         refresh_image: bool = False,
         on_warning: Callable[[str], None] | None = None,
+        login_for: LoginFor | None = None,
     ) -> Service:
         """Read, change and write a service; retried after a conflict, so `change` may run several times.
 
@@ -245,6 +260,7 @@ class Services(Collection[Service, ServiceSpec]):
                 grace_s=grace_s,
                 refresh_image=refresh_image,
                 on_warning=on_warning,
+                login_for=login_for,
                 allow_mount_changes=allow_mount_changes,
             )
 
@@ -302,12 +318,19 @@ class Services(Collection[Service, ServiceSpec]):
         *,
         stack: str = "",
         grace_s: int | None = None,
+        file: api.ComposeOutline | None = None,
+        as_compose: bool = False,
     ) -> api.ChangeServicesResponse:
         """`scale`, `stop`, `start` or `restart` services in one commit: `change("scale", {"web": 3, "db": 1})`.
 
         With `stack`, names are those of its compose file, none means all, and the rules of docker compose apply.
+        With `as_compose`, none means the active services of `file`; without, the managers warn of the others.
         """
         request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
+        if as_compose:
+            request.as_compose = True
+        if file is not None and (as_compose or self._connection.has_version(Release(0, 7))):
+            request.file.CopyFrom(file)
         request.action = from_label(api.ChangeServicesRequest.Action, action)
         for name in [services] if isinstance(services, str) else services:
             request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)

@@ -12,6 +12,7 @@ from swarm_api.client.errors import NotConvergedError, NotFoundError, TasksFaile
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.text.enums import from_label
 
 _MAX_WAIT_S = 1.0  # of one call: after two seconds the connection takes a manager for frozen
 
@@ -39,6 +40,7 @@ class Convergence:
     dead_end: bool = False  #: its image is refused, or it crashes at every start; it keeps trying
     unsent_files: tuple[str, ...] = ()  #: paths that the project has changed, and that stay as containers wrote them
     folder_warnings: tuple[str, ...] = ()  #: about folders of the project whose files differ among tasks
+    since_start: str = ""  #: in a wait until "started": what has gone wrong since
 
     @property
     def count(self) -> str:
@@ -65,10 +67,13 @@ def follow(
     timeout_s: float = math.inf,
     stable_s: float = 0.0,
     since_version: int = 0,
+    until: str = "",
 ) -> Iterator[WaitServicesResponse]:
     """Yield the services' progress at once, then after each change or second, and when `timeout_s` has passed."""
     deadline = time.monotonic() + timeout_s
     request = WaitServicesRequest(services=ids, since_version=since_version)
+    if until:
+        request.until = from_label(WaitServicesRequest.Goal, until)
     request.stable_for.FromTimedelta(timedelta(seconds=stable_s))
     request.max_wait.FromSeconds(0)
     while True:
@@ -233,7 +238,7 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         wanted=wanted,
         running=min(progress.completed, wanted) if is_job(service.spec) else progress.up_to_date,
         waiting_for=progress.waiting_for if progress.settling and not is_update else progress.reason,
-        done=progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED),
+        done=progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED, progress.VERDICT_STARTED),
         is_update=is_update,
         is_scheduled=is_scheduled,
         finished=progress.finished,
@@ -245,4 +250,5 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         dead_end=progress.dead_end,
         unsent_files=tuple(progress.unsent_files),
         folder_warnings=tuple(progress.folder_warnings),
+        since_start=progress.reason if progress.verdict == progress.VERDICT_STARTED else "",
     )

@@ -41,24 +41,34 @@ def read_project_files(
     environ: Mapping[str, str] | None = None,
     files: FileSource = DISK,
     warn: Warn = lambda _: None,
+    folder: str = "",
 ) -> ProjectFiles:
-    """Read the named files, or those that `find_files` finds. ComposeError when one is missing, or is not YAML."""
+    """Read the named files, or those that `find_files` finds. ComposeError when one is missing, or is not YAML.
+
+    `folder` takes the place of the first file's folder, and is where the search for files begins.
+    """
     shell = files.environ if environ is None else environ
-    paths, variables = _files_and_variables(paths, env_files, shell, files, warn)
+    paths, variables = _files_and_variables(paths, env_files, shell, files, warn, folder)
     read = [read_file(path, files) for path in paths]
     documents = [document for text, label in read for document in parse(text, label)]
-    return ProjectFiles(_folder_of(paths, files), variables, [text for text, _ in read], documents)
+    own = Path(os.path.normpath(files.working_folder() / folder)) if folder else _folder_of(paths, files)
+    return ProjectFiles(own, variables, [text for text, _ in read], documents)
 
 
 def _files_and_variables(
-    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], files: FileSource, warn: Warn
+    paths: Sequence[str],
+    env_files: Sequence[str],
+    environ: Mapping[str, str],
+    files: FileSource,
+    warn: Warn,
+    folder: str,
 ) -> tuple[Sequence[str], Lookup]:
     """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
     named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
-    start = _folder_of(paths, files)
+    start = files.working_folder() / folder if folder else _folder_of(paths, files)
     variables = layered(environ.get, start, named, files, warn)
-    paths = paths or find_files(Path(), variables, files)
-    if not named and _folder_of(paths, files) != start:
+    paths = paths or find_files(Path(folder), variables, files)
+    if not (named or folder) and _folder_of(paths, files) != start:
         variables = layered(variables, _folder_of(paths, files), (), files, warn)
     return paths, variables
 

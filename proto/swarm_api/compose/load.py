@@ -146,6 +146,7 @@ def load(
     environ: Mapping[str, str] | None = None,
     is_for_convert: bool = False,
     files: FileSource = DISK,
+    folder: str = "",
 ) -> Project:
     """The project that these files describe, later ones overriding earlier ones; ComposeError when they are invalid.
 
@@ -154,10 +155,11 @@ def load(
     `enabled`: services that count whatever their profiles are.
     `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
     `files`: where every file is read, and the variables unless `environ` has them.
+    `folder`: what relative paths, `.env` and the default name come from; by default the first file's folder.
     """
     paths = [paths] if paths and isinstance(paths, str) else paths
     reading = _Reading(OtherFiles(files))
-    written = read_project_files(paths, env_files, environ, files, reading.warn)
+    written = read_project_files(paths, env_files, environ, files, reading.warn, folder)
     unset, malformed = reading.unset, reading.malformed
     try:
         project_name = written.project_name(name)

@@ -102,6 +102,7 @@ class Choice:
     seen: SeenImages = field(default_factory=SeenImages)
     warning: str = ""
     is_missing: bool = False  # it has to be built
+    has_failed_pull: bool = False  # its policy is to ask the registry always, and that gave no digest
 
 
 def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
@@ -117,6 +118,7 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
                 _pin(spec),
                 is_deploy=True,
                 is_dry_run=request.dry_run,
+                is_refresh=request.refresh_images,
                 is_pulled_once=name in request.pull_once,
             )
     elif isinstance(request, CreateServiceRequest):
@@ -190,7 +192,8 @@ class _Chooser:
             choice.is_missing = not self._find_built(wish.build, is_local=is_local)
         elif self._policy == ContainerSpec.PULL_POLICY_ALWAYS:
             choice.seen.knows_ids = False
-            if self._ask_registry() and wish.is_pulled_once:
+            choice.has_failed_pull = not self._ask_registry()
+            if not choice.has_failed_pull and wish.is_pulled_once:
                 self._take_copy(is_noted=True)  # so that a later push is new, and the present copy is not
         elif wish.is_refresh and self._are_copies_old():
             self._prefer_registry()

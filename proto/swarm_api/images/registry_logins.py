@@ -6,10 +6,11 @@ The name says for which namespace and registry one is, labels say the registry a
 import re
 from collections.abc import Iterable
 
-from swarm_api.naming import shortened
+from swarm_api.images.image_names import parse_image
+from swarm_api.naming import STACK_LABEL, shortened
 from swarm_api.objects_pb2 import Secret
 from swarm_api.registries_pb2 import RegistryLogin
-from swarm_api.specs_pb2 import SecretSpec
+from swarm_api.specs_pb2 import SecretSpec, ServiceSpec
 
 REGISTRY_LABEL = "swarm.registry.host"
 USER_LABEL = "swarm.registry.user"
@@ -43,6 +44,15 @@ def logins_among(secrets: Iterable[Secret]) -> list[RegistryLogin]:
             username = labels.get(USER_LABEL, "")
             logins.append(RegistryLogin(host=host, namespace=namespace, username=username, secret=name))
     return sorted(logins, key=lambda login: (login.host, login.namespace))
+
+
+def own_login(service: ServiceSpec, username: str, password: str) -> SecretSpec:
+    """Return the secret for a login that only this service uses. It is removed with the service's stack."""
+    registry = parse_image(service.task.container.image).registry
+    login = login_secret(service.annotations.name, registry, username, password)
+    if stack := service.annotations.labels.get(STACK_LABEL):
+        login.annotations.labels[STACK_LABEL] = stack
+    return login
 
 
 def login_secret(namespace: str, host: str, username: str, password: str) -> SecretSpec:

@@ -4,6 +4,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from swarm_api.client.client import Client
+from swarm_api.client.resources import LoginFor
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
@@ -13,7 +14,7 @@ from swarm_api.compose.selection import pulled, with_settings
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.follow_state_pb2 import MissingInputs
-from swarm_api.naming import name_in_stack
+from swarm_api.naming import STACK_LABEL, name_in_stack
 from swarm_api.project._commit import commit_of
 from swarm_api.project._folder_upload import upload_folder
 from swarm_api.project._sent_files_progress import SentFilesProgress
@@ -41,6 +42,8 @@ def deploy(
     commit: str = "",
     overwrite_files: Collection[str] = (),
     missing_inputs: MissingInputs | None = None,
+    login_for: LoginFor | None = None,
+    settings: DeployStackRequest | None = None,
 ) -> DeployStackResponse:
     """Deploy a project as `stack`, by default under its own name. Return when that is committed, before tasks run.
 
@@ -50,7 +53,8 @@ def deploy(
     warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
     `folder` and `commit` say where the project is from, if its place on this machine does not.  At the containers'
     paths in `overwrite_files`, the project's files replace what the cluster has; "*" means all that were not applied.
-    `missing_inputs` is for the managers' own deploy of a followed commit.
+    `missing_inputs` is for the managers' own deploy of a followed commit.  `login_for` returns the login that is
+    stored for a service.  `settings` has further fields of the request, such as `as_compose` and `one_off`.
 
     Raises ComposeError, ImageError and the client's errors.
     """
@@ -74,6 +78,12 @@ def deploy(
     request.used_variables.CopyFrom(used_variables(project))
     if missing_inputs is not None:
         request.missing_inputs.CopyFrom(missing_inputs)
+    if settings is not None:
+        request.MergeFrom(settings)
+    for login in filter(None, map(login_for, request.services)) if login_for else ():
+        login.annotations.labels[STACK_LABEL] = stack
+        request.registry_logins.append(login)
+    client.connection.refuse_new_feature(request)  # before the builds
     request.allow_mount_changes = allow_mount_changes
     try:
         request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)

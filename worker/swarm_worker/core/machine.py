@@ -274,6 +274,7 @@ class Machine:
         state = TaskState.TASK_STATE_REJECTED if event.step is Step.PREPARE else TaskState.TASK_STATE_FAILED
         record.image_refused = event.is_image_refused
         record.pull_failed = event.has_pull_failed
+        record.start_failed = event.step is Step.START
         record.advance(state, "refused by the engine", event.error)
         return self._plan([event.task_id])
 
@@ -360,6 +361,7 @@ class Machine:
         if not event.before_stop:
             record.post_start = PostStart.ENDED
             if event.error and record.wanted and not record.ends_with_machine:
+                record.start_failed = True
                 record.advance(TaskState.TASK_STATE_FAILED, "failed", f"post_start: {event.error}")
         elif record.stop is Stop.IN_HOOKS:
             send_stop_signal(record, record.container)

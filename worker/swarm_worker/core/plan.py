@@ -317,6 +317,7 @@ def record_exit(record: TaskRecord, container: Container) -> None:
         reason = f"stopped by another program, or with the engine or machine (exit code {container.exit_code})"
         record.advance(TaskState.TASK_STATE_FAILED, "interrupted", reason)
     elif container.error and not container.pid and container.exit_code:
+        record.start_failed = True
         record.advance(TaskState.TASK_STATE_FAILED, "failed", container.error)
     elif container.oom_killed:
         reason = f"out of memory (exit code {container.exit_code})"

@@ -95,6 +95,7 @@ class TaskRecord:
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
     pull_failed: bool = False
+    start_failed: bool = False
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
@@ -213,6 +214,8 @@ class TaskRecord:
             status.image_refused = True
         if self.pull_failed:
             status.pull_failed = True
+        if self.start_failed:
+            status.start_failed = True
         if self.unlisted_container_id:
             status.container.container_id = self.unlisted_container_id
         if self.state in (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING):
@@ -223,6 +226,8 @@ class TaskRecord:
             status.container.last_output = container.last_output
             status.container.paused = container.paused and self.running
             status.container.usual_first_check_ms = container.usual_first_check_ms
+            if container.health is not Health.NONE:
+                status.container.has_health_check = True
             if container.health is Health.UNHEALTHY:
                 status.container.health = container.health_output
         if self.state == TaskState.TASK_STATE_RUNNING:

@@ -4,9 +4,7 @@ import base64
 
 import grpc
 from swarm_api.control_pb2 import CreateSecretRequest, UpdateSecretRequest
-from swarm_api.images.image_names import parse_image
-from swarm_api.images.registry_logins import login_secret
-from swarm_api.naming import STACK_LABEL
+from swarm_api.images.registry_logins import own_login
 from swarm_api.specs_pb2 import SecretSpec, ServiceSpec
 
 from swarm_manager.errors import BadRequestError
@@ -22,11 +20,7 @@ def read_login(call: Call, spec: ServiceSpec) -> tuple[SecretSpec | None, list[s
     if not auth.text("password"):
         has_token = auth.text("identitytoken") or auth.text("registrytoken")
         return None, ["Raftswarm ignores a registry's token; log in with a password."] if has_token else []
-    registry = parse_image(spec.task.container.image).registry
-    login = login_secret(spec.annotations.name, registry, auth.text("username"), auth.text("password"))
-    if stack := spec.annotations.labels.get(STACK_LABEL):  # `docker stack rm` removes it
-        login.annotations.labels[STACK_LABEL] = stack
-    return login, []
+    return own_login(spec, auth.text("username"), auth.text("password")), []
 
 
 def registry_auth(call: Call) -> Fields:

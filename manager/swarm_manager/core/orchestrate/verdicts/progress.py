@@ -85,10 +85,15 @@ def _add_details(report: ServiceProgress, census: Census, cause: Cause) -> None:
     report.wait_is_limited = cause is Cause.FALLING_BACK or _has_time_to_listen(census)
     if cause is Cause.CONVERGED:
         report.anonymous_targets.extend(anonymous_targets(census.wanted))
-        report.unsent_files.extend(files_not_applied(view, service))
-        report.folder_warnings.extend(folder_warnings(view, census.wanted))
-        if report.unsent_files:
-            report.folder_warnings.append(not_applied(report.unsent_files))
+        add_file_warnings(report, census)
+
+
+def add_file_warnings(report: ServiceProgress, census: Census) -> None:
+    """Name the project's files that have not reached the tasks."""
+    report.unsent_files.extend(files_not_applied(census.view, census.service))
+    report.folder_warnings.extend(folder_warnings(census.view, census.wanted))
+    if report.unsent_files:
+        report.folder_warnings.append(not_applied(report.unsent_files))
 
 
 def _has_time_to_listen(census: Census) -> bool:

@@ -1,9 +1,9 @@
 """What a client that waits for a service receives: the verdict on its write, with advice."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple
 
-from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
@@ -19,9 +19,11 @@ from swarm_manager.core.orchestrate.verdicts.failure_notes import (
     pruned_notes,
 )
 from swarm_manager.core.orchestrate.verdicts.judge import judge
-from swarm_manager.core.orchestrate.verdicts.progress import report_of
+from swarm_manager.core.orchestrate.verdicts.progress import add_file_warnings, report_of
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
+from swarm_manager.core.orchestrate.verdicts.verdict import Verdict
 from swarm_manager.core.state.snapshot import View
 
 _Sees = Callable[[Service | Task], bool]
@@ -38,6 +40,8 @@ class Wait(NamedTuple):
     names_version: bool
     stable_ns: int
     is_visible: _Sees
+    until: WaitServicesRequest.Goal.ValueType = WaitServicesRequest.GOAL_UNSPECIFIED
+    service_ids: Container[str] = ()  #: all that it waits for
 
 
 def answer_to(wait: Wait, view: View, service: Service, now_ns: int) -> ServiceProgress:
@@ -48,11 +52,28 @@ def answer_to(wait: Wait, view: View, service: Service, now_ns: int) -> ServiceP
     if verdict.state == report.VERDICT_WAITING and (failure := latest_failure(view, service)):
         report.latest_failure = failure
         report.dead_end = verdict.is_dead_end(wait.since)
+    if wait.until:
+        _end_as_compose(wait, verdict, report)
     # A success is sent one plan later, so that the user's next command does not find what the deploy has removed.
-    if verdict.state == report.VERDICT_CONVERGED and has_removals_due(view, service.id, now_ns, wait.stable_ns):
+    is_success = report.verdict in (report.VERDICT_CONVERGED, report.VERDICT_STARTED)
+    if is_success and verdict.has_converged and has_removals_due(view, service.id, now_ns, wait.stable_ns):
         report.verdict = report.VERDICT_WAITING
         report.reason = "what it replaces is about to be removed"
     return report
+
+
+def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> None:
+    """Change the report for a wait that ends where that of docker compose would."""
+    census = verdict.census
+    starts = StartJudge(census.view, wait.since, census.now_ns, lambda other: other.id in wait.service_ids)
+    is_start = wait.until == WaitServicesRequest.GOAL_STARTED
+    outcome = starts.until_started(verdict) if is_start else starts.until_working(verdict)
+    if outcome is None or (outcome.verdict == report.VERDICT_FAILED and report.verdict in FAILED_VERDICTS):
+        return
+    report.verdict = outcome.verdict
+    report.reason = outcome.reason or (report.reason if outcome.verdict == report.VERDICT_WAITING else "")
+    if outcome.verdict == report.VERDICT_STARTED and not report.folder_warnings:
+        add_file_warnings(report, census)
 
 
 def _version_meant(wait: Wait, view: View, service: Service) -> int:

@@ -1,0 +1,190 @@
+"""Has it started? This is what docker compose waits for, and it is less than "did it work?".
+
+A release has started when its program has run in every slot, even if it then crashed. A wait for that has no time
+limit, so it fails as soon as a dependency has failed, or only a user can help. The cluster keeps trying either way.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.specs_pb2 import ServiceDependency
+from swarm_api.states import is_failure, is_wanted, problem_of
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+
+from swarm_manager.core.orchestrate.dependencies.conditions import unmet_conditions
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
+from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
+from swarm_manager.core.orchestrate.verdicts.census import Aim
+from swarm_manager.core.orchestrate.verdicts.judge import judge
+from swarm_manager.core.orchestrate.verdicts.progress import report_of
+from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
+from swarm_manager.core.schedule.pipeline import waits_for_node
+from swarm_manager.core.state.objects import has_started, is_live
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
+
+_SETTLE_NS = SECOND_NS  # so that the user hears of a program that exits at once
+_NODE_WAIT_NS = 15 * SECOND_NS  # a node may be reconnecting
+_REFUSALS = 2  # the first try may have begun before the write
+_CRASHES, _CRASHING_NS = 3, 120 * SECOND_NS  # for crashes that `dead_ends.py` leaves out, such as slow ones
+#: What follows from a release that has run. The other failures keep it from running.
+_AFTER_START = (Cause.UPDATE_PAUSED, Cause.FALLING_BACK, Cause.ROLLED_BACK, Cause.TASKS_FAILED, Cause.RENAME_FAILED)
+_HOPELESS = (Cause.DATA_LOST, Cause.DEPENDENCY_TAKEN_BACK, Cause.REPLACED_TOO_SOON, Cause.FORGOTTEN)
+
+
+class Outcome(NamedTuple):
+    """How a wait ends, or that it goes on."""
+
+    verdict: ServiceProgress.Verdict.ValueType
+    reason: str = ""
+
+
+class StartJudge:
+    """Judges the services of one write, at one moment."""
+
+    def __init__(self, view: View, since: int, now_ns: int, is_awaited: Callable[[Service], bool]) -> None:
+        """`since` is the version of the write, and `is_awaited` says which services belong to it."""
+        self._view, self._since, self._now_ns = view, since, now_ns
+        self._is_awaited = is_awaited
+
+    def until_started(self, verdict: Verdict) -> Outcome:
+        """Return whether the service has started, with what has gone wrong since."""
+        service = verdict.census.service
+        if failure := self.dependency_failure(service) or self._why_it_cannot_start(verdict):
+            return Outcome(ServiceProgress.VERDICT_FAILED, failure)
+        if awaited := next(self._unmet(service), None):
+            need, needed = awaited
+            if need.condition != need.CONDITION_STARTED:
+                return Outcome(ServiceProgress.VERDICT_WAITING, f"waits for {name_of(needed)}")
+        if verdict.cause in (*_AFTER_START, Cause.WRONG_PORT):
+            return Outcome(ServiceProgress.VERDICT_STARTED, report_of(verdict).reason)
+        if verdict.is_done or self._has_started_everywhere(verdict):
+            crashes = self._new_failures(verdict)
+            return Outcome(ServiceProgress.VERDICT_STARTED, _crash_of(crashes[-1]) if crashes else "")
+        return self._if_blocked(verdict) or Outcome(ServiceProgress.VERDICT_WAITING)
+
+    def until_working(self, verdict: Verdict) -> Outcome | None:
+        """Return why to give up a service that is still being tried; None if the usual verdict holds."""
+        if verdict.state != ServiceProgress.VERDICT_WAITING or verdict.cause is Cause.FALLING_BACK:
+            return None
+        failure = self.dependency_failure(verdict.census.service) or self._why_it_does_not_work(verdict)
+        if failure:
+            return Outcome(ServiceProgress.VERDICT_FAILED, failure)
+        blocked = self._if_blocked(verdict)
+        return blocked and blocked._replace(verdict=ServiceProgress.VERDICT_FAILED)
+
+    def dependency_failure(self, service: Service) -> str:
+        """Return why a dependency that the service waits for, also through others, will not be ready."""
+        seen, unvisited = {service.id}, [service]
+        while unvisited:
+            for need, needed in self._unmet(unvisited.pop()):
+                verdict = self._judged(needed)
+                is_start = need.condition == need.CONDITION_STARTED
+                if why := self._why_it_cannot_start(verdict) if is_start else self._why_it_does_not_work(verdict):
+                    return f"its dependency {name_of(needed)} has failed: {why}"
+                if needed.id not in seen:
+                    seen.add(needed.id)
+                    unvisited.append(needed)
+        return ""
+
+    def _judged(self, service: Service) -> Verdict:
+        return judge(self._view, service, self._now_ns, since=self._since)
+
+    def _unmet(self, service: Service) -> Iterator[tuple[ServiceDependency, Service]]:
+        """Yield the dependencies of this write that are not ready, first those that have to do more than start."""
+        for need in sorted(service.spec.depends_on, key=lambda need: need.condition == need.CONDITION_STARTED):
+            needed = self._view.referred_to(SERVICE, need.service)
+            if needed is None or not self._is_awaited(needed):
+                continue
+            is_undone = not need.optional and self._judged(needed).cause is Cause.ROLLED_BACK
+            if is_undone or any(unmet_conditions(self._view, [need])):
+                yield need, needed
+
+    def _if_blocked(self, verdict: Verdict) -> Outcome | None:
+        """A service that still serves may wait for one that has crashed, until a migration cures that."""
+        blocker = blocking_service(self._view, verdict.census.service)
+        if blocker is None:
+            return None
+        is_awaited = self._is_awaited(blocker)
+        if is_awaited and not self._judged(blocker).has_failed:
+            return None
+        reason = f"its new release waits for {name_of(blocker)}, which has failed"
+        serves = is_awaited and verdict.census.counts.running
+        return Outcome(ServiceProgress.VERDICT_STARTED if serves else ServiceProgress.VERDICT_FAILED, reason)
+
+    def _why_it_cannot_start(self, verdict: Verdict) -> str:
+        if verdict.cause in _HOPELESS:
+            return report_of(verdict).reason
+        if verdict.is_done:
+            return ""
+        tries = self._tries(verdict)
+        started = {slot_key(task) for task in tries if _has_run(task)}
+        refused = [task for task in tries if is_failure(task.status) and slot_key(task) not in started]
+        recent = [slot_key(task) for task in refused if task.meta.version.index > self._since]
+        is_repeated = len(recent) - len(set(recent)) >= _REFUSALS - 1
+        if refused and (is_repeated or verdict.cause in _AFTER_START):
+            return f"it cannot start: {problem_of(refused[-1].status)}"
+        if verdict.cause in _AFTER_START and verdict.has_failed and not started:
+            return report_of(verdict).reason
+        unplaced = (task for task in tries if is_wanted(task) and waits_for_node(task))
+        stuck = (task for task in unplaced if self._now_ns - ns(task.status.timestamp) > _NODE_WAIT_NS)
+        return next((task.status.err for task in stuck), "")
+
+    def _why_it_does_not_work(self, verdict: Verdict) -> str:
+        if why := self._why_it_cannot_start(verdict):
+            return why
+        if verdict.cause in _AFTER_START:
+            return report_of(verdict).reason
+        failures = self._new_failures(verdict)
+        unready = [task for task in self._tries(verdict) if is_live(task) and task.status.unready]
+        if unhealthy := [task for task in failures if task.status.unhealthy] or unready:
+            return problem_of(unhealthy[-1].status)
+        span_ns = ns(failures[-1].status.timestamp) - ns(failures[0].status.timestamp) if failures else 0
+        keeps_crashing = len(failures) >= _CRASHES and span_ns > _CRASHING_NS
+        if failures and (keeps_crashing or verdict.is_dead_end(self._since)):
+            return f"it keeps crashing: {problem_of(failures[-1].status)}"
+        return ""
+
+    def _has_started_everywhere(self, verdict: Verdict) -> bool:
+        census = verdict.census
+        settled = (task for task in self._tries(verdict) if self._has_settled(task))
+        slots = set(map(slot_key, settled))
+        if census.aim is Aim.COMPLETE:  # a job starts its later tasks as earlier ones end
+            return bool(slots)
+        return census.aim is Aim.RUN and len(slots) >= census.counts.wanted > 0
+
+    def _has_settled(self, task: Task) -> bool:
+        if not is_live(task):
+            return _has_run(task) and (is_wanted(task) or task.meta.version.index > self._since)
+        began_ns = ns(task.status.running_since) or ns(task.status.timestamp)
+        is_present = is_wanted(task) and not self._view.node_is_gone(task.node_id)
+        return is_present and has_started(task) and self._now_ns - began_ns >= _SETTLE_NS
+
+    def _new_failures(self, verdict: Verdict) -> list[Task]:
+        failed = (task for task in self._tries(verdict) if is_failure(task.status))
+        return [task for task in failed if task.meta.version.index > self._since]
+
+    def _tries(self, verdict: Verdict) -> list[Task]:
+        """Return the tasks of the written release, in the order of their last reports."""
+        service = verdict.census.service
+        is_outdated = outdated_test(self._view, service)
+        is_earlier = or_superseded(service, is_outdated)
+        tasks = sorted(self._view.tasks_of_service(service.id).values(), key=lambda task: ns(task.status.timestamp))
+        if verdict.cause is Cause.ROLLED_BACK:
+            return [task for task in tasks if is_outdated(task) and task.meta.version.index > self._since]
+        iteration = service.job_iteration.index
+        return [task for task in tasks if not is_earlier(task) and task.job_iteration.index == iteration]
+
+
+def _has_run(task: Task) -> bool:
+    status = task.status
+    has_exited = status.state in (TASK_STATE_COMPLETE, TASK_STATE_FAILED) and not status.interrupted
+    return has_started(task) or status.HasField("running_since") or (has_exited and not status.start_failed)
+
+
+def _crash_of(task: Task) -> str:
+    return f"it has started, but then failed: {problem_of(task.status)}"

@@ -1,0 +1,81 @@
+"""Which services of a stack a stop, a start or a restart means, given the user's compose file.
+
+In the form of docker compose, it means the file's active services. Otherwise it means the whole stack, and warns.
+"""
+
+from collections.abc import Sequence
+
+from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
+from swarm_api.kinds import name_of
+from swarm_api.naming import name_in_stack
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_stopped
+from swarm_api.spec.service_actions import Step, plan_action
+
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+_Plan = tuple[list[Step], ChangeServicesResponse]
+_COMMANDS = {
+    ChangeServicesRequest.ACTION_STOP: "stop",
+    ChangeServicesRequest.ACTION_START: "start",
+    ChangeServicesRequest.ACTION_RESTART: "restart",
+}
+
+
+def plan_in_project(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
+    """Return what `plan_action` does, for the services that the request means."""
+    is_of_project = bool(request.stack) and request.action in _COMMANDS
+    if is_of_project and request.as_compose:
+        return _as_compose(view, request, members)
+    if is_of_project and request.HasField("file") and not request.targets:
+        return _of_whole_stack(view, request, members)
+    return plan_action(request, members)
+
+
+def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
+    deployed = [service for service in members if not service.pending_delete and not service.spec.task.one_off]
+    if request.HasField("file") and not request.targets:
+        active = {entry.name for entry in request.file.services if not entry.inactive}
+        deployed = [service for service in deployed if name_of(service) in active]
+    present = copy_of(request)
+    if request.action != request.ACTION_START:  # there is nothing to stop, but a start that was asked for must happen
+        absent = {entry.name for entry in request.file.services}.difference(map(name_of, deployed))
+        del present.targets[:]
+        present.targets.extend(
+            one for one in request.targets if name_in_stack(request.stack, one.service) not in absent
+        )
+    if not present.targets and (request.targets or not deployed):
+        return [], ChangeServicesResponse()
+    steps, response = plan_action(present, deployed)
+    if request.action == request.ACTION_START:
+        steps = [Step(step.service, None) if has_finished(view, step.service) else step for step in steps]
+    return steps, response
+
+
+def _of_whole_stack(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
+    steps, response = plan_action(request, members)
+    command, names = _COMMANDS[request.action], [name_of(step.service) for step in steps]
+    defined = {entry.name: entry for entry in request.file.services}
+    if others := [name for name in names if name not in defined]:
+        response.warnings.append(
+            f"This includes services that are not in the compose file: {', '.join(others)}; "
+            f"'swarm-cli compose {command}' leaves those alone."
+        )
+    if request.action == request.ACTION_STOP:
+        return steps, response
+    inactive = (step.service for step in steps if name_of(step.service) in defined)
+    left = [name_of(one) for one in inactive if defined[name_of(one)].inactive and _has_done_its_work(view, one)]
+    if left:
+        response.warnings.append(
+            f"Finished, and in a profile that is not active, so not run again: {', '.join(left)}; name a service, or "
+            "its profile, to run it."
+        )
+    for changed in [changed for changed in response.services if changed.name in left]:
+        response.services.remove(changed)
+    return [step for step in steps if name_of(step.service) not in left], response
+
+
+def _has_done_its_work(view: View, service: Service) -> bool:
+    return service.finished_before_stop if is_stopped(service.spec) else has_finished(view, service)
