@@ -23,6 +23,7 @@ nav:
       - start/limits.md
   - Use:
       - use/compose.md
+      - use/scripts.md
       - use/docker.md
       - use/stacks.md
       - use/web.md

@@ -70,6 +70,7 @@ ENTRIES = {
     "audit": Entry(f"{_COMMANDS}.audit:audit", "Show and verify the audit log.", "Cluster"),
     "doctor": Entry(f"{_COMMANDS}.doctor:doctor", "Check machines and their connectivity.", "Cluster"),
     "debug": Entry(f"{_COMMANDS}.debug:debug", "Collect information for troubleshooting.", "Cluster"),
+    "compose": Entry(f"{_COMMANDS}.compose:compose", "Run a command as docker compose would.", _PROJECT),
     "up": Entry(f"{_COMMANDS}.up:up", "Deploy the compose file in this folder.", _PROJECT),
     "ps": Entry(f"{_COMMANDS}.project:ps", "List the project's tasks.", _PROJECT),
     "scale": Entry(f"{_COMMANDS}.project_running:scale", "Scale the project's services.", _PROJECT),
@@ -134,9 +135,9 @@ Run the compose project in this folder:
   logs        Print the logs of its services.
   exec        Run a command in a service's container.
   scale       Change the number of a service's tasks.
-  restart     Replace its tasks.
   rollback    Take it back to what last worked.
   down        Remove it.
+  compose     Any command of docker compose, with its meaning; for scripts.
 
 Look after the cluster:
   status      Show whether all is well, and what to do if not.
@@ -229,7 +230,8 @@ def cli(
         if name in _INTO_CONTAINERS:
             from swarm_cli.flags.project import ProjectChoice
 
-            ctx.obj.stack = ProjectChoice(name=project.pop("project_name"), **project).stack()
+            ctx.obj.project = ProjectChoice(name=project.pop("project_name"), **project)
+            ctx.obj.stack = ctx.obj.project.stack()
             return
         command = cast("click.Group", ctx.command).get_command(ctx, name)
         if command is None or not project.keys() <= {param.name for param in command.params}:

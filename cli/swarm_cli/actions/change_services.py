@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from swarm_api.client.errors import InvalidRequestError
+from swarm_api.control_pb2 import ComposeOutline
 
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
 from swarm_cli.errors import InputError
@@ -12,12 +13,21 @@ from swarm_cli.session import current
 
 
 def change_services(
-    action: str, services: Sequence[str] | Mapping[str, int], wait: Wait, *, stack: str = "", grace_s: int | None = None
+    action: str,
+    services: Sequence[str] | Mapping[str, int],
+    wait: Wait,
+    *,
+    stack: str = "",
+    grace_s: int | None = None,
+    file: ComposeOutline | None = None,
+    as_compose: bool = False,
 ) -> None:
     """Call `Services.change`, print the services, and wait for them."""
     session = current()
     try:
-        response = session.client.services.change(action, services, stack=stack, grace_s=grace_s)
+        response = session.client.services.change(
+            action, services, stack=stack, grace_s=grace_s, file=file, as_compose=as_compose
+        )
     except InvalidRequestError as error:
         raise InputError(str(error)) from error
     for warning in response.warnings:
@@ -26,6 +36,8 @@ def change_services(
         warn(f"{name} is a job, which runs to its end; it is left as it is.")
     for service in response.services:
         echo(f"{service.name} scaled to {service.replicas}" if action == "scale" else service.name)
+    if as_compose and not wait.until:
+        wait = replace(wait, until="started")
     if wait.timeout_s and grace_s:
         wait = replace(wait, timeout_s=wait.timeout_s + grace_s)
     (wait_until_stopped if action == "stop" else wait_for)(session, [service.id for service in response.services], wait)

@@ -5,7 +5,7 @@ from collections.abc import Collection
 import click
 from swarm_api.compose._notes import Note, is_news
 from swarm_api.compose.load import Project
-from swarm_api.control_pb2 import DeployStackResponse, StackChange
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder, Event
 from swarm_api.project import deploy as deploy_project
@@ -15,6 +15,7 @@ from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.former_names import keep_former_names
+from swarm_cli.local.docker_logins import docker_logins
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, note, one_line, warn
 from swarm_cli.render.project_events import show_event
@@ -36,11 +37,14 @@ def deploy(
     replace: Collection[str] = (),
     allow_mount_changes: bool = False,
     overwrite_files: Collection[str] = (),
-) -> None:
+    with_registry_auth: bool = False,
+    settings: DeployStackRequest | None = None,
+) -> DeployStackResponse:
     """Deploy a project as `stack`, print the changes, and wait until the services run.
 
     `build`: whether the images of services that have a build are made; None: those that are missing.  The tasks of the
-    services in `replace` are replaced also if nothing changes.  Ends as `conclude` does.
+    services in `replace` are replaced also if nothing changes.  Ends as `conclude` does.  `settings` has
+    further fields of the request.
     """
     notes: list[Note] = []
 
@@ -63,6 +67,8 @@ def deploy(
         overwrite_files=overwrite_files,
         builder=Builder(local, quiet=wait.quiet),
         progress=show_or_keep,
+        login_for=docker_logins() if with_registry_auth else None,
+        settings=settings,
     )
     for remark in notes:
         if dry_run or is_news(remark, stack, response.changes):
@@ -72,12 +78,19 @@ def deploy(
             f"The stack {stack} was last deployed from {response.previous_folder}; if this is another project, give it "
             "a name of its own with -p NAME."
         )
+    if response.job_id:  # standard output belongs to the command
+        for warning in response.warnings:
+            warn(warning)
+        for decision in response.notes:
+            note(decision)
+        return response
     conclude(session, response, wait, dry_run=dry_run)
     if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
         changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
         wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
     if session.format == "table" and not (dry_run or wait.quiet):
-        show_urls(session, stack, awaits_probes=not wait.detach)
+        show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
+    return response
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:

@@ -27,7 +27,21 @@ def find_task(session: Session, name: str) -> FindTaskResponse:
 
 def choose_task(session: Session, name: str) -> Task:
     """The task that the user means; when it was chosen among several, say which on standard error."""
-    found = find_task(session, name)
+    return _announced(find_task(session, name))
+
+
+def choose_task_for_command(session: Session, name: str, *, only_deployed: bool) -> Task:
+    """Return the same, but warn of a release that the last deploy was to replace, or refuse it."""
+    found = session.client.containers.find(*full_names(session, name), only_deployed=only_deployed)
+    if found.is_outdated:
+        warn(
+            f"{task_name(found.task, found.node)} has a release that the last deploy was to replace; after 'swarm-cli "
+            "compose up -d', 'swarm-cli compose exec' enters only the new one."
+        )
+    return _announced(found)
+
+
+def _announced(found: FindTaskResponse) -> Task:
     if found.is_choice:
         echo(f"Using {task_name(found.task, found.node)} on {found.node}.", err=True)
     return found.task

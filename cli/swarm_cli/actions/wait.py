@@ -25,6 +25,7 @@ class Wait:
     detach: bool = False
     quiet: bool = False
     timeout_s: float = 0.0  #: 0: no limit
+    until: str = ""  #: "started" or "working", as docker compose waits; by default, until converged
 
 
 def wait_for(
@@ -53,9 +54,12 @@ def wait_for(
             on_progress=shown.show,
             since_version=session.client.written_version,
             after_proofs=_has_default_timeout(),
-            until_dead_end=_has_default_timeout() and sys.stdin is not None and sys.stdin.isatty(),
+            until_dead_end=_has_default_timeout() and sys.stdin is not None and sys.stdin.isatty() and not wait.until,
+            until=wait.until,
         )
     for service in services:
+        if service.since_start:
+            warn(f"{service.name}: {service.since_start.rstrip('.')}. See 'swarm-cli service ps {service.name}'.")
         if service.paused:
             warn(f"{service}; 'swarm-cli unpause' resumes it.")
         for sentence in service.folder_warnings:

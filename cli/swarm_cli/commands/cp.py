@@ -33,7 +33,7 @@ def cp(source: str, target: str, keep_owner: bool, follow: bool) -> None:
       swarm-cli cp web.2:/var/log/app.log .
       swarm-cli cp ./site/. web.2:/srv
     """
-    (from_task, from_path), (to_task, to_path) = _split(source), _split(target)
+    (from_task, from_path), (to_task, to_path) = split_place(source), split_place(target)
     if bool(from_task) == bool(to_task):
         raise InputError("One of SOURCE and TARGET must be in a container, as TASK:PATH, and the other one here.")
     try:
@@ -47,7 +47,7 @@ def cp(source: str, target: str, keep_owner: bool, follow: bool) -> None:
         raise CliError(f"{error.filename or 'A file'} cannot be copied: {error.strerror}.") from error
 
 
-def _split(text: str) -> tuple[str, str]:
+def split_place(text: str) -> tuple[str, str]:
     """The task, empty for this machine, and the path."""
     task, colon, path = text.partition(":")
     if not colon or text.startswith((".", "/")):

@@ -51,7 +51,7 @@ def down(
     """
     if detach and rmi:
         raise click.UsageError("--rmi waits until the containers have stopped; leave out --detach")
-    session, has_file = current(), bool(project.files or not project.name)
+    session, has_file = current(), project.has_file
     loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
     if with_dependents:

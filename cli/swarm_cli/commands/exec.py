@@ -3,14 +3,27 @@
 import os
 import shlex
 import sys
+from collections.abc import Callable
+from contextlib import suppress
 
 import click
+from swarm_api.client.errors import ClientError
+from swarm_api.compose import ComposeError
 from swarm_api.containers_pb2 import AttachStart, ExecStart, RunStart
+from swarm_api.naming import name_in_stack
 
-from swarm_cli.actions.process import check_terminal, choose_task, connect_streams, full_names, start_detached
+from swarm_cli.actions.process import (
+    check_terminal,
+    choose_task,
+    choose_task_for_command,
+    connect_streams,
+    full_names,
+    start_detached,
+)
 from swarm_cli.flags.param_type import ParamType
+from swarm_cli.flags.project import ProjectChoice
 from swarm_cli.local.terminal import is_background_job, terminal_size
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
 
@@ -31,11 +44,16 @@ def _folder(text: str) -> str:
     return text
 
 
-def _variable(text: str) -> str:
-    """KEY=VALUE; KEY alone has the value that it has here."""
+def named_variable(text: str) -> str:
+    """Return KEY=VALUE or KEY as it is. Raises ValueError."""
     if not text.partition("=")[0]:
         raise ValueError(f"{text!r} has no name; write KEY=VALUE")
-    return text if "=" in text else f"{text}={os.environ.get(text, '')}"
+    return text
+
+
+def _variable(text: str) -> str:
+    """KEY=VALUE; KEY alone has the value that it has here."""
+    return text if "=" in named_variable(text) else f"{text}={os.environ.get(text, '')}"
 
 
 _FOLDER, _VARIABLE = ParamType("dir", _folder), ParamType("key[=value]", _variable)
@@ -73,6 +91,7 @@ def exec_(
     workdir: str,
     env: tuple[str, ...],
     privileged: bool,
+    as_compose: bool = False,
 ) -> int:
     """Run a command in a task's container.
 
@@ -100,7 +119,7 @@ def exec_(
         terminal = all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
     session = current()
     start = ExecStart(
-        task_id=choose_task(session, target).id,
+        task_id=choose_task_for_command(session, target, only_deployed=as_compose).id,
         command=command,
         env=env,
         user=user,
@@ -153,16 +172,18 @@ def run(
     user: str,
     workdir: str,
     env: tuple[str, ...],
+    no_stdin: bool = False,
+    make_job: Callable[[RunStart], str] | None = None,
 ) -> int:
     """Run a command in a new task with a service's configuration.
 
-    The task has the service's image, networks, secrets and volumes, but receives none of its traffic. It is removed
-    when the command exits or is interrupted. Without COMMAND, the service's command runs.
+    The task has the deployed service's image, networks, secrets and volumes, but receives none of its traffic. It is
+    removed when the command exits or is interrupted. Without COMMAND, the service's command runs.
 
     \b
       swarm-cli run web ./manage.py migrate
     """
-    stdin = not (detach or is_background_job())
+    stdin = not (no_stdin or detach or is_background_job())
     terminal = stdin and not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
     start = RunStart(
         services=full_names(current(), service),
@@ -177,6 +198,25 @@ def run(
     )
     client = current().client
     client.access()  # finds a manager for the stream
+    if make_job is None:
+        _warn_if_not_deployed(service)
+    else:
+        start.job_id = make_job(start)
     if detach:
         return start_detached(client.containers.run(start))
     return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=stdin, terminal=terminal)
+
+
+def _warn_if_not_deployed(service: str) -> None:
+    """Under docker compose, the command would have what the file and the latest build say."""
+    from swarm_api.compose.selection import selected
+    from swarm_api.project._edited_files import gets_other_containers
+
+    with suppress(ComposeError, ClientError):  # a run needs neither the files nor the right to deploy
+        loaded = (current().project or ProjectChoice()).load([service], is_for_convert=True)
+        name = name_in_stack(loaded.name, service)
+        if gets_other_containers(current().client, selected(loaded, [service], with_dependencies=False), name):
+            warn(
+                f"The compose file or the built image differs from {name} as it is deployed, which this command uses; "
+                "'swarm-cli compose run' uses those."
+            )

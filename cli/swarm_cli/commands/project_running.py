@@ -7,6 +7,7 @@ from functools import partial
 import click
 from swarm_api.client.errors import ClientError
 from swarm_api.compose import ComposeError
+from swarm_api.compose.outline import outline_of
 from swarm_api.containers_pb2 import SignaledTask
 from swarm_api.naming import name_in_stack
 from swarm_api.text.enums import from_label
@@ -44,13 +45,19 @@ def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet:
 @grace_option
 @partial(wait_options, timeout_flag="--wait-timeout")
 def stop(
-    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+    services: tuple[str, ...],
+    project: ProjectChoice,
+    grace_s: int | None,
+    detach: bool,
+    quiet: bool,
+    timeout_s: float,
+    as_compose: bool = False,
 ) -> None:
     """Stop the tasks of the compose project until 'start' or 'up'.
 
     Services stop before those that they depend on. SERVICE is a name in the compose file. Default: all services.
     """
-    change_services("stop", services, Wait(detach, quiet, timeout_s), stack=project.stack(), grace_s=grace_s)
+    change_project("stop", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s, as_compose=as_compose)
 
 
 @click.command()
@@ -62,7 +69,7 @@ def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet
 
     SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
     """
-    change_services("start", services, Wait(detach, quiet, timeout_s), stack=project.stack())
+    change_project("start", services, project, Wait(detach, quiet, timeout_s))
 
 
 @click.command()
@@ -71,15 +78,40 @@ def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet
 @grace_option
 @partial(wait_options, timeout_flag="--wait-timeout")
 def restart(
-    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+    services: tuple[str, ...],
+    project: ProjectChoice,
+    grace_s: int | None,
+    detach: bool,
+    quiet: bool,
+    timeout_s: float,
+    as_compose: bool = False,
 ) -> None:
     """Replace all tasks of the compose project, a few at a time, and start stopped services.
 
     SERVICE is a name in the compose file. Default: all services. Files that you have edited arrive only with 'up'.
     """
-    stack = project.stack()
-    _warn_of_edited_files(project, stack, services)
-    change_services("restart", services, Wait(detach, quiet, timeout_s), stack=stack, grace_s=grace_s)
+    _warn_of_edited_files(project, project.stack(), services)
+    change_project("restart", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s, as_compose=as_compose)
+
+
+def change_project(
+    action: str,
+    services: Sequence[str],
+    project: ProjectChoice,
+    wait: Wait,
+    *,
+    grace_s: int | None = None,
+    as_compose: bool = False,
+) -> None:
+    """Stop, start or restart services of a project. The managers need its file to tell which are meant."""
+    stack, file = project.name, None
+    if project.has_file and (as_compose or not stack):
+        loaded = project.load(services)
+        stack, file = loaded.name, outline_of(loaded)
+    elif project.has_file:
+        with suppress(ComposeError):  # the name is enough for the short form
+            file = outline_of(project.load(services))
+    change_services(action, services, wait, stack=stack or "", grace_s=grace_s, file=file, as_compose=as_compose)
 
 
 def _warn_of_edited_files(project: ProjectChoice, stack: str, services: Sequence[str]) -> None:

@@ -7,9 +7,10 @@ from swarm_api.spec.modes import MODES
 
 from swarm_cli.actions.show_tasks import show_tasks, task_options, warn_of_blocked
 from swarm_cli.flags.common import check_filter, each, list_options, object_filter, reading_options, wide_option
+from swarm_cli.flags.dialects import DockerGroup
 from swarm_cli.flags.object_names import SERVICE
+from swarm_cli.flags.swarm_dialects import SERVICE_DIALECTS
 from swarm_cli.former_names import keep_former_names
-from swarm_cli.lazy import PartlyLazyGroup
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.runs import run_table
 from swarm_cli.render.services import service_table
@@ -26,7 +27,7 @@ _BY_MODULE = {
 _TARGETS = {name: f"swarm_cli.commands.{module}:{name}" for module, names in _BY_MODULE.items() for name in names}
 
 
-@click.group(cls=PartlyLazyGroup, targets=_TARGETS)
+@click.group(cls=DockerGroup, dialects=SERVICE_DIALECTS, targets=_TARGETS)
 def service() -> None:
     """Manage services."""
 

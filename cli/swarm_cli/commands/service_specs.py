@@ -13,13 +13,14 @@ from swarm_api.types_pb2 import PortConfig, Share
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
 from swarm_cli.flags import service as flags
-from swarm_cli.flags.common import wait_options
+from swarm_cli.flags.common import registry_auth_option, wait_options
 from swarm_cli.flags.container import create_list_options, update_list_options
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import PAIR, Number
 from swarm_cli.flags.routes import route_option, route_rm_option
 from swarm_cli.flags.service_spec import apply_flags
+from swarm_cli.local.docker_logins import docker_logins
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
@@ -78,8 +79,17 @@ _AFFINITY_HELP = "Add an affinity, such as 'service==db' or 'image!=redis'."
 )
 @create_list_options
 @flags.shared_options
+@registry_auth_option
 @wait_options
-def create(image: str, args: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float, **given: Any) -> None:
+def create(
+    image: str,
+    args: tuple[str, ...],
+    detach: bool,
+    quiet: bool,
+    timeout_s: float,
+    with_registry_auth: bool = False,
+    **given: Any,
+) -> None:
     """Create a service, and wait until it runs.
 
     Arguments after IMAGE override the image's command. Prints the service's ID.
@@ -88,7 +98,9 @@ def create(image: str, args: tuple[str, ...], detach: bool, quiet: bool, timeout
     spec = ServiceSpec()
     spec.annotations.name = given.pop("name") or name_from_image(image)
     _apply(spec, {**given, "image": image, "args": args})
-    created = session.client.services.create(spec, on_warning=warn)
+    created = session.client.services.create(
+        spec, on_warning=warn, login_for=docker_logins() if with_registry_auth else None
+    )
     echo(created.id)
     wait_for(session, [created.id], Wait(detach, quiet, timeout_s), created=[created.id])
 
@@ -175,7 +187,9 @@ def _apply(spec: ServiceSpec, given: dict[str, Any]) -> None:
     metavar="N|P%",
     help="Number or percentage of tasks to update; 'service promote' updates the rest.",
 )
+@click.option("--no-resolve-image", is_flag=True, help="Keep the digest if --image names the present image.")
 @flags.shared_options
+@registry_auth_option
 @wait_options
 @mount_changes_option
 def update(
@@ -188,6 +202,8 @@ def update(
     detach: bool,
     quiet: bool,
     timeout_s: float,
+    with_registry_auth: bool = False,
+    no_resolve_image: bool = False,
     **given: Any,
 ) -> None:
     """Update a service, and wait until it converges.
@@ -214,7 +230,8 @@ def update(
             change,
             if_version=if_version or 0,
             canary=canary,
-            refresh_image=bool(given["image"] or given["pull"]),
+            refresh_image=bool(given["image"] or given["pull"]) and not no_resolve_image,
+            login_for=docker_logins() if with_registry_auth else None,
             on_warning=warn,
             allow_mount_changes=allow_mount_changes,
         )

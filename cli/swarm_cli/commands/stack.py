@@ -10,6 +10,7 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_mounts import node_folder_warnings
 from swarm_api.compose.load import Project, sanitized
 from swarm_api.containers_pb2 import LogSelection
+from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.naming import STACK_LABEL
 
 from swarm_cli.actions.deploy import conclude
@@ -27,14 +28,17 @@ from swarm_cli.flags.common import (
     list_options,
     object_filter,
     reading_options,
+    registry_auth_option,
     removal_options,
     wait_options,
     wide_option,
 )
+from swarm_cli.flags.dialects import DockerGroup
 from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, file_options, project_options
+from swarm_cli.flags.swarm_dialects import STACK_DIALECTS
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.services import service_table
@@ -44,7 +48,7 @@ from swarm_cli.session import current
 _COMPOSE_FILE = ("--compose-file", "-c", "files")
 
 
-@click.group()
+@click.group(cls=DockerGroup, dialects=STACK_DIALECTS, targets={})
 def stack() -> None:
     """Manage stacks."""
 
@@ -61,6 +65,12 @@ stack.add_command(unfollow)
 )
 @click.option("--prune", is_flag=True, help="Remove services that are no longer in the compose file.")
 @click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
+@click.option(
+    "--resolve-image",
+    type=click.Choice(["always", "changed", "never"]),
+    help="With 'always', ask the registries what the images' names stand for now. Default: only for new names.",
+)
+@registry_auth_option
 @file_options
 @format_option
 @wait_options
@@ -78,6 +88,8 @@ def deploy(
     quiet: bool,
     timeout_s: float,
     overwrite_files: tuple[str, ...] = (),
+    resolve_image: str | None = None,
+    with_registry_auth: bool = False,
 ) -> None:
     """Create or update a stack from a compose file.
 
@@ -96,6 +108,8 @@ def deploy(
         dry_run=dry_run,
         allow_mount_changes=allow_mount_changes,
         overwrite_files=overwrite_files,
+        with_registry_auth=with_registry_auth,
+        settings=DeployStackRequest(refresh_images=True) if resolve_image == "always" else None,
     )
 
 

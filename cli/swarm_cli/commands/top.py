@@ -27,7 +27,13 @@ def top(target: str | None, ps_options: tuple[str, ...]) -> None:
     if target is None:
         _watch(session)
         return
-    listed = session.client.containers.processes(choose_task(session, target).id, " ".join(ps_options))
+    show_processes(choose_task(session, target).id, " ".join(ps_options))
+
+
+def show_processes(task_id: str, ps_options: str = "") -> None:
+    """Print the processes of a task's container."""
+    session = current()
+    listed = session.client.containers.processes(task_id, ps_options)
 
     def table() -> Table:
         made = Table([Column(title) for title in listed.titles])

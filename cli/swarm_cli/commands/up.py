@@ -4,6 +4,7 @@ from functools import partial
 
 import click
 from swarm_api.compose.selection import pulled, selected, with_settings
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 
 from swarm_cli.actions.deploy import deploy
 from swarm_cli.actions.scale import parse_targets
@@ -59,10 +60,13 @@ def up(
     quiet: bool,
     timeout_s: float,
     overwrite_files: tuple[str, ...] = (),
-) -> None:
+    with_registry_auth: bool = False,
+    as_compose: DeployStackRequest | None = None,
+) -> DeployStackResponse:
     """Deploy the compose file in this folder, and wait until its services run.
 
-    With SERVICE, deploy only that service and its dependencies.
+    With SERVICE, deploy only that service and its dependencies. In a script for docker compose, use 'swarm-cli compose
+    up', whose options mean what they mean there.
     """
     refuse_on_windows()
     if no_deps and not services:
@@ -74,10 +78,12 @@ def up(
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
     wait = Wait(detach and not must_wait, quiet, timeout_s)
+    if as_compose is not None:  # without -d, the caller waits while it follows the logs
+        wait = Wait(not (detach or must_wait), quiet, timeout_s, until="working" if must_wait else "started")
     replace = set((services or loaded.services) if force_recreate else ())  # as in compose, not what those depend on
-    if pull == "always":  # nodes pull only for new tasks
+    if pull == "always" and as_compose is None:  # nodes pull only for new tasks
         replace.update(pulled(loaded))
-    deploy(
+    return deploy(
         current(),
         loaded,
         loaded.name,
@@ -90,4 +96,6 @@ def up(
         replace=replace,
         allow_mount_changes=allow_mount_changes,
         overwrite_files=overwrite_files,
+        with_registry_auth=with_registry_auth,
+        settings=as_compose,
     )

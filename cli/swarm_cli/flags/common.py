@@ -55,6 +55,11 @@ def reading_options(command: _Command) -> _Command:
     )(format_option(command))
 
 
+registry_auth_option = click.option(
+    "--with-registry-auth", is_flag=True, help="Give each service your Docker login to the registry of its image."
+)
+
+
 def wide_option(command: _Command) -> _Command:
     """`--wide`, stored in the session."""
     text = "Print all columns, even if the terminal is too narrow."

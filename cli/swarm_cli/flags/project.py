@@ -23,6 +23,7 @@ class ProjectChoice:
     name: str | None = None
     profiles: Sequence[str] = ()
     env_files: Sequence[str] = ()
+    folder: str = ""
 
     def load(self, services: Sequence[str] = (), *, is_for_convert: bool = False) -> "Project":
         """The project, with these services also when their profile is not active; ComposeError when it is invalid.
@@ -38,7 +39,13 @@ class ProjectChoice:
             env_files=self.env_files,
             enabled=services,
             is_for_convert=is_for_convert,
+            folder=self.folder,
         )
+
+    @property
+    def has_file(self) -> bool:
+        """Whether a compose file is meant. A name alone means all that the project has in the cluster."""
+        return bool(self.files or self.folder or not self.name)
 
     def stack(self) -> str:
         """The name of the project's stack; the file is read only when it decides the name."""
@@ -53,7 +60,7 @@ class ProjectChoice:
             return self.name
         from swarm_api.compose._project_files import read_project_files
 
-        return read_project_files(self.files, self.env_files).project_name()
+        return read_project_files(self.files, self.env_files, folder=self.folder).project_name()
 
 
 def file_options(command: _Command) -> _Command:
@@ -68,7 +75,7 @@ def file_options(command: _Command) -> _Command:
     )(command)
 
 
-def project_options(command: Callable[..., None]) -> Callable[..., None]:
+def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that choose the project; the command receives `project`, a ProjectChoice."""
     return _project_options(command, "--file", "-f")
 
@@ -78,17 +85,18 @@ def project_log_options(command: Callable[..., None]) -> Callable[..., None]:
     return _project_options(command, "--file")
 
 
-def _project_options(command: Callable[..., None], *names: str) -> Callable[..., None]:
+def _project_options(command: Callable[..., Any], *names: str) -> Callable[..., Any]:
     @wraps(command)
     def call(
         *,
-        files: tuple[str, ...],
-        project_name: str | None,
-        profiles: tuple[str, ...],
-        env_files: tuple[str, ...],
+        files: tuple[str, ...] = (),
+        project_name: str | None = None,
+        profiles: tuple[str, ...] = (),
+        env_files: tuple[str, ...] = (),
+        project: ProjectChoice | None = None,
         **others: Any,
-    ) -> None:
-        command(project=ProjectChoice(files, project_name, profiles, env_files), **others)
+    ) -> Any:
+        return command(project=project or ProjectChoice(files, project_name, profiles, env_files), **others)
 
     with_files = click.option(*names, "files", multiple=True, metavar="FILE", help="Compose configuration files.")
     return click.option(

@@ -45,6 +45,33 @@ OF_DEPLOYERS = _lines("""
     down --wait-timeout {wait}
     down --volumes --wait-timeout {wait}
     logs
+    compose up -d --wait-timeout {wait}
+    compose up --wait --wait-timeout {wait} web
+    compose run --rm --no-deps -T web ls
+    compose exec -T --index 1 db psql
+    compose attach --no-stdin db
+    compose cp text db:/text
+    compose ps --all --format json
+    compose logs --no-color
+    compose top db
+    compose stats --no-stream
+    compose events --since 1h --limit 1
+    compose images
+    compose ls
+    compose version --short
+    compose config --services
+    compose build
+    compose pull --ignore-buildable
+    compose scale web=3 --timeout {wait}
+    compose stop --wait-timeout {wait}
+    stop -d && compose start --wait-timeout {wait}
+    compose restart --wait-timeout {wait}
+    compose kill --signal HUP
+    compose pause
+    compose unpause
+    stop -d web && compose rm -f web
+    service update -d --publish-add 8080:8000 shop_web && compose port web 8000
+    compose down --wait-timeout {wait}
     exec web ls
     exec db psql
     attach --no-stdin web
@@ -187,6 +214,7 @@ OF_ADMINS = _lines("""
     audit verify
     doctor --node n2
     push
+    compose push
     route acme --off
     route address add 192.0.2.11
     route address rm 192.0.2.10

@@ -1,0 +1,138 @@
+"""`compose up` without `-d`: follows the logs of a deploy until its containers end."""
+
+import threading
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from swarm_api.client.errors import ClientError
+from swarm_api.client.log_merge import LogLine, LogOptions
+from swarm_api.client.waiting import follow
+from swarm_api.containers_pb2 import LogSelection
+from swarm_api.control_pb2 import DeployStackResponse, ServiceProgress
+from swarm_api.naming import task_name
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.specs_pb2 import ServiceDependency
+from swarm_api.states import is_failure
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+
+from swarm_cli.actions.deploy import running_services
+from swarm_cli.actions.wait import Wait, wait_for
+from swarm_cli.errors import EXIT_FAILED
+from swarm_cli.render.logs import LogStyle, LogWriter
+from swarm_cli.render.output import echo, warn
+from swarm_cli.session import Session
+
+_STOPPED_CODE = 143  # of a process that SIGTERM has ended
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """When to stop following, apart from the end of all services."""
+
+    at_first_exit: bool = False
+    only_failures: bool = False
+    code_from: str = ""  #: the full name of the service whose exit code counts
+
+
+class AttachedProject:
+    """The services of one deploy, from that deploy on."""
+
+    def __init__(self, session: Session, response: DeployStackResponse, style: LogStyle) -> None:
+        self._session, self._response = session, response
+        self._ids = running_services(response)
+        self._writer = LogWriter(style)
+        self._selection = LogSelection()
+        self._options = LogOptions(since=response.decided_at)
+        self._printed: Counter[str] = Counter()  # lines, by task
+        self._printing = threading.Lock()
+        self._is_following = True
+
+    def follow_logs(self, *, only: Collection[str], without: Collection[str]) -> None:
+        """Print the services' lines in the background; with `only`, of just those services."""
+        names = (change.name for change in self._response.changes if change.id in self._ids)
+        self._selection.services.extend(name for name in names if name not in without and (name in only or not only))
+        if self._selection.services:
+            threading.Thread(target=self._follow, name="logs", daemon=True).start()
+
+    def wait(self, ending: Ending, timeout_s: float) -> int:
+        """Return the exit code when it is over, after the last lines. Raises the errors of a start that fails."""
+        try:
+            changed = [change.id for change in self._response.changes if change.action != change.ACTION_UNCHANGED]
+            started = Wait(quiet=True, timeout_s=timeout_s, until="started")
+            wait_for(self._session, self._ids, started, changed=changed, said=self._response.warnings)
+            code = self._until_end(ending) if self._ids else 0
+        except KeyboardInterrupt:
+            echo("\nDetached: the services keep running, and 'swarm-cli compose stop' stops them.", err=True)
+            raise
+        self._print_rest()
+        return code
+
+    def _follow(self) -> None:
+        try:
+            client = self._session.connect()
+            for lines in client.logs(self._selection, replace(self._options, follow=True), on_problem=warn):
+                with self._printing:
+                    if not self._is_following:
+                        return
+                    self._printed.update(line.source.id for line in lines)
+                    self._writer.write(lines)
+        except ClientError as error:
+            warn(f"The logs are not followed any more. {error}")
+        except BrokenPipeError:  # no one reads them
+            return
+
+    def _print_rest(self) -> None:
+        """Print the lines that were still on their way: the last ones usually say why a container has exited."""
+        with self._printing:
+            self._is_following = False
+        with suppress(ClientError):
+            for lines in self._session.client.logs(self._selection, self._options) if self._selection.services else ():
+                self._writer.write([line for line in lines if self._is_new(line)])
+
+    def _is_new(self, line: LogLine) -> bool:
+        self._printed[line.source.id] -= 1
+        return self._printed[line.source.id] < 0
+
+    def _until_end(self, ending: Ending) -> int:
+        client = self._session.client
+        for answer in follow(client.connection, self._ids):
+            exits = self._exits() if ending.at_first_exit else []
+            counted = _without_awaited(exits, answer.services.values())
+            if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
+                echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
+                return _code_to_return(ending, counted[0], exits)
+            if not any(map(_goes_on, answer.progress.values())):
+                return _code_to_return(ending, None, exits)
+        return 0
+
+    def _exits(self) -> list[Task]:
+        """Return the tasks that have ended by themselves since the deploy, in that order."""
+        since_ns = self._response.decided_at.ToNanoseconds()
+        tasks = self._session.client.tasks.list(service_ids=self._ids)
+        ended = (task for task in tasks if task.status.state == TASK_STATE_COMPLETE or is_failure(task.status))
+        recent = (task for task in ended if task.status.timestamp.ToNanoseconds() > since_ns)
+        return sorted(recent, key=lambda task: task.status.timestamp.ToNanoseconds())
+
+
+def _without_awaited(exits: Sequence[Task], services: Iterable[Service]) -> list[Task]:
+    """Leave out the one-shots whose success other services wait for: their end is no reason to stop."""
+    needs = (need for service in services for need in service.spec.depends_on)
+    awaited = {need.service for need in needs if need.condition == ServiceDependency.CONDITION_COMPLETED}
+    return [task for task in exits if task.service_annotations.name not in awaited]
+
+
+def _goes_on(progress: ServiceProgress) -> bool:
+    return bool(progress.running or progress.paused) or progress.verdict == progress.VERDICT_WAITING
+
+
+def _code_to_return(ending: Ending, first: Task | None, exits: Sequence[Task]) -> int:
+    if not ending.code_from:
+        return _code_of(first) if first else 0
+    own = (task for task in exits if task.service_annotations.name == ending.code_from)
+    return next(map(_code_of, own), _STOPPED_CODE)
+
+
+def _code_of(task: Task) -> int:
+    return task.status.container.exit_code or (EXIT_FAILED if is_failure(task.status) else 0)

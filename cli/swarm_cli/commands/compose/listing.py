@@ -1,0 +1,168 @@
+"""`compose ps`: the project's containers, with the columns, filters and JSON keys of docker compose."""
+
+import json
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import click
+from swarm_api.naming import STACK_LABEL, name_in_file, task_name
+from swarm_api.objects_pb2 import Node, Service, Task, TaskStatus
+from swarm_api.spec.modes import is_stopped
+from swarm_api.states import is_failure, is_over, is_wanted
+from swarm_api.text.enums import label
+from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
+
+from swarm_cli.commands.compose.variants import deployed
+from swarm_cli.commands.project import some_services
+from swarm_cli.flags.common import check_filter, filter_option, format_option
+from swarm_cli.render.document import print_document
+from swarm_cli.render.output import as_json, echo
+from swarm_cli.render.tasks import node_name, short_image
+from swarm_cli.render.template import Scope, is_template, print_with
+from swarm_cli.render.text import Column, Table, print_table
+from swarm_cli.render.units import ago, span
+from swarm_cli.session import current
+
+_Row = dict[str, Any]
+_STATES = ("paused", "restarting", "removing", "running", "dead", "created", "exited")
+_ACTIVE = ("running", "paused", "restarting")
+_COLUMNS = {"NAME": "Name", "IMAGE": "Image", "COMMAND": "Command", "SERVICE": "Service", "CREATED": "RunningFor"}
+_COLUMNS |= {"STATUS": "Status", "PORTS": "Ports", "NODE": "Node"}
+_SHORT_ID, _SHORT_COMMAND = 12, 20
+
+
+@click.command("ps")
+@some_services
+@click.option("--all", "-a", "show_all", is_flag=True, help="Include containers that have exited or wait to start.")
+@click.option("--status", "states", multiple=True, type=click.Choice(_STATES), help="Show only this state.")
+@filter_option(["status"], has_short=False, example="status=running")
+@click.option("--services", "only_services", is_flag=True, help="Print only the names of the services.")
+@click.option("--orphans/--no-orphans", default=True, help="Include the services that the compose file lacks.")
+@click.option("--quiet", "-q", is_flag=True, help="Print only the containers' IDs.")
+@click.option("--no-trunc", is_flag=True, help="Do not truncate output.")
+@format_option
+def ps_(
+    services: tuple[str, ...],
+    show_all: bool,
+    states: tuple[str, ...],
+    filters: dict[str, list[str]],
+    only_services: bool,
+    orphans: bool,
+    quiet: bool,
+    no_trunc: bool,
+) -> None:
+    """List the containers of the project, with their health and ports."""
+    form = current().format
+    check_filter(filters, "status", _STATES)
+    wanted = {*states, *filters.get("status", ())} or set(_STATES if show_all else _ACTIVE)
+    found = deployed(services, only_active=not orphans)
+    rows = [row for row in _rows(found, whole=no_trunc or quiet) if row["State"] in wanted]
+    if quiet or only_services:
+        for value in dict.fromkeys(filter(None, (row["ID" if quiet else "Service"] for row in rows))):
+            echo(value)
+    elif form == "json":
+        for row in rows:
+            echo(as_json(row))
+    elif is_template(form):
+        print_with(form, (Scope(row, None) for row in rows))
+    elif form != "table":
+        print_document(rows, form)
+    else:
+        print_table(
+            Table(list(map(Column, _COLUMNS)), [[row[key] for key in _COLUMNS.values()] for row in rows]), wide=True
+        )
+
+
+def _rows(services: Mapping[str, Service], *, whole: bool) -> Iterator[_Row]:
+    if not services:
+        return
+    client = current().client
+    tasks = client.tasks.list(service_ids=[service.id for service in services.values()])
+    nodes = {node.id: node for node in client.nodes.list()}
+    networks = {network.id: network.spec.annotations.name for network in client.networks.list()}
+    failed = {task.id: task for task in tasks if is_failure(task.status)}
+    for service in services.values():
+        own = [task for task in tasks if task.service_id == service.id and (is_wanted(task) or not is_over(task))]
+        for task in sorted(own or _stopped_tasks(service), key=lambda task: (task.slot, task.node_id)):
+            yield _row(service, task, failed.get(task.replaces), nodes, networks, whole=whole)
+
+
+def _stopped_tasks(service: Service) -> list[Task]:
+    """A stop removes the tasks, whereas docker compose lists their containers as exited."""
+    count = max(service.spec.replicated.stopped_replicas, 1) if is_stopped(service.spec) else 0
+    ended = TaskStatus(state=TASK_STATE_SHUTDOWN, timestamp=service.meta.updated_at)
+    spec, names = service.spec.task, service.spec.annotations
+    return [
+        Task(slot=slot + 1, status=ended, spec=spec, service_annotations=names, meta=service.meta)
+        for slot in range(count)
+    ]
+
+
+def _row(
+    service: Service,
+    task: Task,
+    crashed: Task | None,
+    nodes: Mapping[str, Node],
+    networks: Mapping[str, str],
+    *,
+    whole: bool,
+) -> _Row:
+    container, node = task.spec.container, node_name(task.node_id, nodes)
+    stack = service.spec.annotations.labels[STACK_LABEL]
+    is_lost = task.node_id in nodes and nodes[task.node_id].status.state == NODE_STATE_DOWN
+    state, health, status = ("dead", "", "Unknown: its node is down") if is_lost else _state_of(task, crashed)
+    ingress = [port for port in service.endpoint.ports if port.publish_mode != PortConfig.PUBLISH_MODE_HOST]
+    publishers = list(map(_publisher, [*ingress, *task.status.host_ports])) if state in _ACTIVE else []
+    command = " ".join([*container.command, *container.args])
+    is_short = whole or len(command) <= _SHORT_COMMAND
+    return {
+        "Command": json.dumps(command if is_short else f"{command[: _SHORT_COMMAND - 1]}…", ensure_ascii=False),
+        "CreatedAt": f"{task.meta.created_at.ToDatetime():%Y-%m-%d %H:%M:%S} +0000 UTC",
+        "ExitCode": task.status.container.exit_code,
+        "Health": health,
+        "ID": task.status.container.container_id[: None if whole else _SHORT_ID],
+        "Image": container.image if whole else short_image(container.image),
+        "Labels": ",".join(map("=".join, sorted(container.labels.items()))),
+        "LocalVolumes": str(sum(mount.type == mount.TYPE_VOLUME for mount in container.mounts)),
+        "Mounts": ",".join(filter(None, (mount.source for mount in container.mounts))),
+        "Name": task_name(task, node),
+        "Names": task_name(task, node),
+        "Networks": ",".join(networks.get(one.target, one.target) for one in task.spec.networks),
+        "Node": node,
+        "Ports": ", ".join("{URL}:{PublishedPort}->{TargetPort}/{Protocol}".format(**one) for one in publishers),
+        "Project": stack,
+        "Publishers": publishers,
+        "RunningFor": ago(task.meta.created_at),
+        "Service": name_in_file(stack, service.spec.annotations.name),
+        "Size": "",
+        "State": state,
+        "Status": status,
+    }
+
+
+def _state_of(task: Task, crashed: Task | None) -> tuple[str, str, str]:
+    """Return Docker's state, health, and column STATUS. `crashed` is the task that this one is to replace."""
+    status = task.status
+    if is_over(task):
+        return "exited", "", f"Exited ({status.container.exit_code}) {ago(status.timestamp)}"
+    if status.state < TASK_STATE_RUNNING and not status.container.pid:
+        if crashed is None:
+            return "created", "", "Created"
+        return "restarting", "", f"Restarting ({crashed.status.container.exit_code}) {ago(crashed.status.timestamp)}"
+    health = ""
+    if status.container.has_health_check:
+        health = "unhealthy" if status.unready else "healthy" if status.state == TASK_STATE_RUNNING else "starting"
+    since = status.running_since if status.HasField("running_since") else status.timestamp
+    remark = "Paused" if status.container.paused else health.replace("starting", "health: starting")
+    up_for = f"Up {span(max(time.time() - since.seconds, 1))}" + (f" ({remark})" if remark else "")
+    return "paused" if status.container.paused else "running", health, up_for
+
+
+def _publisher(port: PortConfig) -> dict[str, Any]:
+    return {
+        "URL": port.host_ip or "0.0.0.0",  # noqa: S104 - only shown
+        "TargetPort": port.target_port,
+        "PublishedPort": port.published_port,
+        "Protocol": label(PortConfig.Protocol, port.protocol),
+    }

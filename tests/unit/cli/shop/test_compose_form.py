@@ -1,0 +1,345 @@
+"""`swarm-cli compose` gives its commands the meaning of docker compose; the short commands keep theirs, and warn."""
+
+import base64
+import json
+import tempfile
+from pathlib import Path
+
+import pytest
+import yaml
+from swarm_api.images.image_names import digest_of
+from swarm_api.kinds import SECRET, VOLUME, name_of
+from swarm_api.spec.modes import is_stopped
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED
+from swarm_manager.relay import service as relay
+
+from tests.unit.cli.shop.running import Shop
+from tests.unit.served_cluster import on_loop
+
+pytestmark = pytest.mark.long
+
+IMAGES = ("app:1", "app:2", "db:1", "seed:1")
+AFTER_MIGRATION = {"depends_on": {"schema": {"condition": "service_completed_successfully"}}}
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch, patient_client, swarm):
+    """Three nodes without any service. The current folder is that of the project `shop`."""
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
+    Path("text").write_text("")
+    with tempfile.TemporaryDirectory() as folder:
+        made = Shop(swarm, Path(folder))
+        made.form()
+        made.cluster.nodes.engines.registry |= {image: digest_of(image.encode()) for image in IMAGES}
+        made.cluster.end_image("seed:1", TASK_STATE_COMPLETE)
+        yield made
+        made.stop()
+
+
+@pytest.fixture
+def jobs(monkeypatch):
+    """The tasks with which commands have run."""
+    tasks, usual = [], relay.wait_until_ready
+
+    async def noting(store, service_id):
+        async for found in usual(store, service_id):
+            if not isinstance(found, str):
+                tasks.append(found)
+            yield found
+
+    monkeypatch.setattr(relay, "wait_until_ready", noting)
+    return tasks
+
+
+def write(name="compose.yaml", top=(), **services):
+    defined = {short: {"image": keys} if isinstance(keys, str) else keys for short, keys in services.items()}
+    Path(name).write_text(yaml.safe_dump({"services": defined, **dict(top)}))
+
+
+def task_ids(shop, *services):
+    return {task.id for service in services for task in shop.cluster.tasks(f"shop_{service}")}
+
+
+def deployed(shop):
+    lasting = (service for service in shop.cluster.snapshot.services.values() if not service.spec.task.one_off)
+    return {name_of(service).removeprefix("shop_") for service in lasting if not service.pending_delete}
+
+
+# ------------------------------------------------------------------------------------------------------ up and exec
+
+
+def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_exec(shop):
+    write(web="app:1")
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    write(web="app:2")
+    assert "Warning: shop_web" in shop.must("compose up -d").err
+    assert shop.run("compose up --wait").code == 1
+    refused = shop.run("compose exec web ls")
+    assert (refused.code, "was to replace" in refused.err) == (1, True)
+    assert "swarm-cli compose exec" in shop.must("exec web ls").err
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_up_fails_for_a_release_that_cannot_start(shop, is_first):
+    if not is_first:
+        write(web="app:1")
+        shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_REJECTED)
+    write(web="app:2")
+    assert shop.run("compose up -d --wait-timeout 0.1").code == 1
+    shop.cluster.run(20)
+
+
+@pytest.mark.parametrize("web", ["app:1", "app:2"], ids=["unchanged", "changed"])
+def test_up_fails_if_a_migration_fails(shop, web):
+    write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("compose up -d")
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    write(schema="db:1", web={"image": web, **AFTER_MIGRATION})
+    done = shop.run("compose up -d")
+    assert (done.code, "shop_schema" in done.err.partition("Error")[2]) == (1, True)
+
+
+def test_an_image_that_is_nowhere_changes_nothing(shop):
+    write(web="app:1", db="db:1")
+    shop.must("compose up -d")
+    before = shop.state()
+    write(web="app:2", db="db:typo")
+    done = shop.run("compose up -d")
+    assert (done.code, "db:typo" in done.err, shop.state()) == (1, True, before)
+
+
+def test_pull_always_replaces_only_what_has_changed_and_fails_with_the_registry(shop):
+    write(web="app:1", db="db:1")
+    shop.must("compose up -d")
+    web, db, registry = task_ids(shop, "web"), task_ids(shop, "db"), shop.cluster.nodes.engines.registry
+    registry["app:1"] = digest_of(b"pushed again")
+    shop.must("compose up -d --pull always")
+    assert (task_ids(shop, "web") != web, task_ids(shop, "db")) == (True, db)
+    del registry["app:1"]
+    assert shop.run("compose up -d --pull always").code == 1
+
+
+def test_up_runs_a_finished_service_again_only_in_this_form(shop):
+    write(seed="seed:1")
+    shop.must("up")
+    shop.must("up")
+    assert len(task_ids(shop, "seed")) == 1
+    shop.must("compose up -d")
+    assert len(task_ids(shop, "seed")) == 2
+
+
+def test_a_deploy_and_a_drain_name_the_migration_that_they_cut_short(shop):
+    write(schema="app:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("up -d")
+    (task,) = shop.cluster.running("shop_schema")
+    assert "shop_schema has not finished" in shop.must(f"node drain {task.node_id}").err
+    write(schema="app:2", web={"image": "app:2", **AFTER_MIGRATION})
+    assert "shop_schema has not finished" in shop.must("up -d").err
+    assert "has not finished" not in shop.must("up -d").err
+
+
+# -------------------------------------------------------------------------------------------------------------- run
+
+
+def test_run_takes_its_service_from_the_file_and_changes_none_that_runs(shop, jobs):
+    def release(number):
+        Path("key").write_text(f"key {number}")
+        own = {"environment": {"RELEASE": number}, "secrets": ["key"]}
+        web = {"image": f"app:{number}", "depends_on": ["db"], **own}
+        write(top={"secrets": {"key": {"file": "key"}}}, web=web, db={"image": "db:1", **own})
+
+    release(1)
+    shop.must("compose up -d")
+    before = task_ids(shop, "web", "db")
+    release(2)
+    assert shop.must("compose run --rm web migrate").out == ""
+    container = jobs[0].spec.container
+    assert (container.image, list(container.env), list(container.args)) == ("app:2", ["RELEASE=2"], ["migrate"])
+    assert shop.cluster.snapshot.secrets[container.secrets[0].secret_id].spec.data == b"key 2"
+    assert shop.cluster.get(SECRET, "shop_key").spec.data == b"key 1"
+    assert task_ids(shop, "web", "db") == before
+    assert "swarm-cli compose run" in shop.must("run web migrate").err
+    assert "_run_" not in shop.must("compose up -d").out, "a command that still runs keeps its secret"
+    assert "Warning" not in shop.must("run web migrate").err
+
+
+def test_run_before_the_first_up_starts_only_the_dependencies_and_down_removes_all(shop, jobs):
+    write(db="db:1", web="app:1", tool={"image": "app:1", "profiles": ["tools"], "depends_on": ["db"]})
+    shop.must("compose run --rm --no-deps tool ls")
+    assert deployed(shop) == set()
+    shop.must("compose run --rm tool ls")
+    assert (deployed(shop), len(shop.cluster.running("shop_db")), len(jobs)) == ({"db"}, 1, 2)
+    shop.must("compose down --remove-orphans")
+    assert not shop.cluster.snapshot.stacks
+
+
+def test_run_gets_the_image_that_was_built_and_leaves_it_new_to_the_next_up(shop, jobs):
+    write(web={"build": "."})
+    Path("Dockerfile").write_text("FROM scratch\n")
+    shop.must("compose up -d")
+    (old,) = shop.images_of("shop_web")
+    Path("Dockerfile").write_text("FROM scratch\nENV A=1\n")
+    shop.must("compose build")
+    assert "swarm-cli compose run" in shop.must("run web migrate").err
+    shop.must("compose run web migrate")
+    assert [task.spec.container.image_pin == old for task in jobs] == [True, False]
+    shop.must("compose up -d")
+    assert shop.images_of("shop_web") == [jobs[1].spec.container.image_pin]
+
+
+def test_run_goes_to_the_live_volume(shop, jobs):
+    mounts = {"volumes": ["data:/data"]}
+    write(
+        top={"volumes": {"data": {}}},
+        db={"image": "db:1", **mounts},
+        tool={"image": "app:1", "profiles": ["a"], **mounts},
+    )
+    shop.must("compose up -d")
+    shop.must("compose run tool ls")
+    assert jobs[0].node_id == shop.cluster.running("shop_db")[0].node_id
+
+
+def test_run_fails_with_its_dependency(shop):
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    write(schema={"image": "db:1", "restart": "no"}, web={"image": "app:1", **AFTER_MIGRATION})
+    done = shop.run("compose run web ls")
+    assert (done.code, "its dependency shop_schema has failed" in done.err) == (1, True)
+
+
+def test_run_refuses_other_files_for_a_written_folder(shop):
+    def write_there():
+        (task,) = shop.cluster.running("shop_web")
+        task.status.container.written_binds.append("/app")
+        shop.cluster.core.put(task)
+        shop.cluster.core.run(1)
+
+    Path("app").mkdir()
+    Path("app/code").write_text("1")
+    write(web={"image": "app:1", "volumes": ["./app:/app"]})
+    shop.must("compose up -d")
+    on_loop(write_there)
+    assert list(shop.cluster.snapshot.all_of(VOLUME.number))
+    shop.must("compose run web ls")
+    Path("app/code").write_text("2")
+    done = shop.run("compose run web ls")
+    assert (done.code, "swarm-cli compose up -d" in done.err) == (1, True)
+
+
+def test_run_meets_the_policy_and_the_guards_for_mounts(shop):
+    volumes = {"volumes": {"one": {}, "two": {}}}
+    write(top=volumes, web={"image": "app:1", "volumes": ["one:/data"]})
+    shop.must("compose up -d")
+    on_loop(shop.write_data)
+    write(top=volumes, web={"image": "app:1", "volumes": ["two:/data"]})
+    assert "--allow-mount-changes" in shop.run("compose run web ls").err
+    write(top=volumes, web={"image": "app:1", "volumes": ["one:/data"], "privileged": True})
+    assert "does not allow" in shop.run("compose run web ls").err
+
+
+# ------------------------------------------------------------------------------------------- stop, start, restart, rm
+
+
+@pytest.mark.parametrize("form", ["", "compose "])
+@pytest.mark.parametrize("lines", [["restart"], ["stop", "start"], ["stop", "stop", "restart"]])
+def test_a_finished_seed_of_an_inactive_profile_does_not_run_again(shop, form, lines):
+    write(web="app:1", seed={"image": "seed:1", "profiles": ["seed"]})
+    shop.must("--profile seed up")
+    before = task_ids(shop, "seed")
+    done = [shop.must(form + line) for line in lines]
+    assert task_ids(shop, "seed") <= before
+    assert shop.cluster.running("shop_web")
+    assert ("shop_seed" in done[-1].err) == (not form)
+    shop.must(f"{form}restart seed")
+    assert task_ids(shop, "seed") - before
+
+
+def test_stop_means_the_given_file_and_the_short_form_warns_of_the_others(shop):
+    write(web="app:1")
+    write("monitor.yaml", monitor="db:1")
+    shop.must("compose up -d")
+    shop.must("compose -f=monitor.yaml up --detach=true")
+    shop.must("compose -f monitor.yaml stop")
+    assert [is_stopped(shop.cluster.service(f"shop_{name}").spec) for name in ("web", "monitor")] == [False, True]
+    assert "shop_web; 'swarm-cli compose stop'" in shop.must("-f monitor.yaml stop").err
+    assert is_stopped(shop.cluster.service("shop_web").spec)
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["stop", "stop web", "start", "restart web", "ps -q web", "logs web", "rm -fs", "kill", "images", "top", "down"],
+)
+def test_a_project_that_is_not_deployed_is_no_error_but_a_mistyped_service_is(shop, line):
+    write(web="app:1")
+    assert shop.must(f"compose {line}").out == ""
+    assert shop.run(f"compose {line.removesuffix(' web')} wbe").code == 1
+
+
+def test_rm_removes_what_has_ended_and_nothing_else(shop):
+    write(web="app:1", db="db:1", seed="seed:1")
+    shop.must("compose up -d")
+    shop.must("compose kill web")
+    shop.must("compose rm")
+    assert deployed(shop) == {"web", "db", "seed"}, "no one has agreed"
+    shop.must("compose rm -f")
+    assert deployed(shop) == {"db"}
+    assert "No stopped" in shop.must("compose rm -f db").err
+
+
+def test_ps_answers_the_keys_filters_and_templates_of_compose(shop):
+    write(web={"image": "app:1", "ports": ["8080:80"]}, db="db:1", seed="seed:1")
+    shop.must("compose up -d")
+    shop.must("compose stop db")
+    (row,) = map(json.loads, shop.must("compose ps --format json").out.splitlines())
+    assert (row["Service"], row["State"], row["Ports"]) == ("web", "running", "0.0.0.0:8080->80/tcp")
+    assert shop.must("compose ps --services --filter status=exited").out == "db\nseed\n"
+    assert shop.must("compose ps -a --format '{{.Service}}={{.ExitCode}}' seed").out == "seed=0\n"
+
+
+# ------------------------------------------------------------------------------------------------------------ flags
+
+
+def test_the_project_directory_gives_the_name_and_the_variables(shop, tmp_path):
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other/.env").write_text("TAG=2\n")
+    write(web="app:$TAG")
+    shop.must("compose --ansi never --project-directory ../other -f compose.yaml up -d --quiet-pull")
+    assert shop.cluster.service("other_web").spec.task.container.image == "app:2"
+
+
+def test_a_variable_without_a_value_comes_from_the_project_or_stays_that_of_the_service(shop, jobs):
+    Path(".env").write_text("OF_FILE=1\n")
+    write(web={"image": "app:1", "environment": {"OF_SERVICE": "kept"}})
+    shop.must("compose run -e OF_FILE -e OF_SERVICE -e EMPTY= web ls")
+    assert list(jobs[0].spec.container.env) == ["OF_SERVICE=kept", "OF_FILE=1", "EMPTY="]
+
+
+def test_what_follows_the_service_belongs_to_the_users_program(shop, jobs):
+    write(web="app:1")
+    shop.must("compose run -Te --no-color=true --rm=true web --no-color -v --detach=false")
+    container = jobs[0].spec.container
+    assert (list(container.env), list(container.args)) == (["--no-color=true"], ["--no-color", "-v", "--detach=false"])
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "compose up -d --with-registry-auth",
+        "stack up -c compose.yaml --with-registry-auth --resolve-image always --detach=false shop",
+        "service create --name shop_web --with-registry-auth --no-resolve-image --detach=false registry.test/app:1",
+    ],
+)
+def test_a_login_that_comes_with_a_deploy_belongs_to_its_service(shop, tmp_path, line):
+    shop.cluster.nodes.engines.registry["registry.test/app:1"] = digest_of(b"private")
+    (tmp_path / "docker").mkdir()
+    login = {"auth": base64.b64encode(b"ann:hush:hush").decode()}
+    (tmp_path / "docker/config.json").write_text(json.dumps({"auths": {"https://registry.test": login}}))
+    write(web="registry.test/app:1", seed="seed:1")
+    shop.must(line)
+    shop.must("compose rm -f")
+    secrets = {name_of(secret): secret.spec.data for secret in shop.cluster.snapshot.secrets.values()}
+    assert secrets == {"shop_web_registry.registry.test": b"hush:hush"}
+    assert b"hush" not in b"".join(stack.SerializeToString() for stack in shop.cluster.snapshot.stacks.values())
