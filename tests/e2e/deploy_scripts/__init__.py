@@ -1,0 +1,1 @@
+"""Deploy scripts, and what plays them under docker compose and on a cluster."""
