@@ -837,13 +837,14 @@ class PreviewNodeChangesResponse(_message.Message):
     QUORUM_WARNINGS_FIELD_NUMBER: _builtins.int
     BLOCKERS_FIELD_NUMBER: _builtins.int
     DELAYS_FIELD_NUMBER: _builtins.int
+    CUT_SHORT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each volume or folder that tasks could no longer reach"""
 
     @_builtins.property
     def outages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """a sentence for each service with tasks that no other node could take, or a one-shot that is cut short"""
+        """a sentence for each service with tasks that no other node could take"""
 
     @_builtins.property
     def moves(self) -> _containers.RepeatedCompositeFieldContainer[Global___MoveVolumesRequest]:
@@ -869,6 +870,10 @@ class PreviewNodeChangesResponse(_message.Message):
     def delays(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """if none does: a sentence for each that lets no task move yet"""
 
+    @_builtins.property
+    def cut_short(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each one-shot, such as a migration, that would be stopped in its work"""
+
     def __init__(
         self,
         *,
@@ -880,10 +885,11 @@ class PreviewNodeChangesResponse(_message.Message):
         quorum_warnings: _abc.Iterable[_builtins.str] | None = ...,
         blockers: _abc.Iterable[_builtins.str] | None = ...,
         delays: _abc.Iterable[_builtins.str] | None = ...,
+        cut_short: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "delays", b"delays", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "cut_short", b"cut_short", "delays", b"delays", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -47,10 +47,10 @@ class NodeChangeRpcs(ServicerBase):
         found, is_visible = impact(view, changes), sees(view)
         refusals = blockers(view, changes, is_visible)
         stranded = (describe_stranded(view, stranded, is_visible) for stranded in found.stranded)
-        outages = (describe_outage(outage, is_visible) for outage in found.outages)
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
-            outages=dict.fromkeys([*outages, *cut_short(view, filter(is_visible, found.moving + found.stopping))]),
+            outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
+            cut_short=cut_short(view, filter(is_visible, found.moving + found.stopping)),
             moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),

@@ -20,7 +20,7 @@ export function usePreview(request?: MessageInitShape<typeof PreviewNodeChangesR
 }
 
 export function warningsOf(preview?: PreviewNodeChangesResponse): string[] {
-  return preview ? [...preview.quorumWarnings, ...preview.stranded, ...preview.outages] : [];
+  return preview ? [...preview.quorumWarnings, ...preview.stranded, ...preview.outages, ...preview.cutShort] : [];
 }
 
 export function Consequences({ preview }: { preview: PreviewNodeChangesResponse }) {
