@@ -20,9 +20,9 @@ from swarm_cli.session import current
 _BY_MODULE = {
     "deploying": ("up", "run"),
     "listing": ("ps",),
-    "running": ("stop", "start", "restart", "kill", "pause", "unpause", "rm"),
+    "running": ("stop", "start", "restart", "kill", "pause", "unpause", "scale", "rm"),
     "containers": ("exec", "attach", "cp", "logs", "top", "stats", "events", "images"),
-    "unchanged": ("down", "scale", "build", "pull", "push", "port", "ls", "config", "version"),
+    "unchanged": ("down", "build", "pull", "push", "port", "ls", "config", "version"),
 }
 _TARGETS = {name: f"{__name__}.{module}:{name}_" for module, names in _BY_MODULE.items() for name in names}
 

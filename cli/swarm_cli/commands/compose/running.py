@@ -1,4 +1,4 @@
-"""`compose stop`, `start`, `restart`, `kill`, `pause` and `rm`: they mean the active services of the given files."""
+"""`compose stop`, `start`, `restart`, `kill`, `pause`, `scale` and `rm`: they change which containers run."""
 
 from typing import Any
 
@@ -8,7 +8,9 @@ from swarm_api.control_pb2 import RemoveStackRequest
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import name_in_stack
 
+from swarm_cli.actions.change_services import change_services
 from swarm_cli.actions.removal import follow_removal
+from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands import project_running as short
 from swarm_cli.commands.compose.variants import call, deployed, project, variant, wait_timeout_option
@@ -39,6 +41,14 @@ def start_(services: tuple[str, ...], detach: bool, quiet: bool, must_wait: bool
 def restart_(**arguments: Any) -> None:
     """Replace the tasks of the compose file's services, a few at a time."""
     call(short.restart, **arguments, as_compose=True)
+
+
+@variant(short.scale, without=["timeout_s"])
+@wait_timeout_option
+def scale_(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Scale services of the compose project, and return when the new replicas have started."""
+    wait = Wait(detach, quiet, timeout_s, until="started")
+    change_services("scale", dict(parse_targets(targets)), wait, stack=project().stack())
 
 
 @variant(short.kill)

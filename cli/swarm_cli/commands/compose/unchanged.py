@@ -19,7 +19,6 @@ def _same(short: click.Command) -> click.Command:
 
 
 down_ = _same(down)
-scale_ = _same(project_running.scale)
 port_ = _same(project_running.port)
 build_ = _same(project_images.build)
 pull_ = _same(project_images.pull)

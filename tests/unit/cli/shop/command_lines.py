@@ -62,7 +62,7 @@ OF_DEPLOYERS = _lines("""
     compose config --services
     compose build
     compose pull --ignore-buildable
-    compose scale web=3 --timeout {wait}
+    compose scale web=3 --wait-timeout {wait}
     compose stop --wait-timeout {wait}
     stop -d && compose start --wait-timeout {wait}
     compose restart --wait-timeout {wait}

@@ -20,7 +20,10 @@ _WAY_ON = re.compile(
 )
 _NO_SUCH_OBJECT = re.compile(r"There is no \w+ '")
 #: The request was accepted, and what it began has failed.
-_FAILED_LATER = re.compile(r"tasks of \w+ failed|update paused|The backup of \S+ on \w+ failed")
+_FAILED_LATER = re.compile(
+    r"tasks of \w+ failed|update paused|The backup of \S+ on \w+ failed"
+    r"|(its dependency \w+|which) has failed|the cluster keeps trying|Not converged"  # `compose` has no exit code 4
+)
 
 
 def test_every_command_has_its_place():

@@ -70,6 +70,10 @@ def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> No
     outcome = starts.until_started(verdict) if is_start else starts.until_working(verdict)
     if outcome is None or (outcome.verdict == report.VERDICT_FAILED and report.verdict in FAILED_VERDICTS):
         return
+    is_given_up = outcome.verdict == report.VERDICT_FAILED and report.verdict == report.VERDICT_WAITING
+    if is_given_up and not report.HasField("way_back"):
+        report.way_back.action = "Remove the cause; the cluster keeps trying."
+        report.way_back.cli = "remove the cause; the cluster keeps trying"
     report.verdict = outcome.verdict
     report.reason = outcome.reason or (report.reason if outcome.verdict == report.VERDICT_WAITING else "")
     if outcome.verdict == report.VERDICT_STARTED and not report.folder_warnings:
