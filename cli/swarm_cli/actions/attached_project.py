@@ -10,7 +10,8 @@ from swarm_api.client.errors import ClientError
 from swarm_api.client.log_merge import LogLine, LogOptions
 from swarm_api.client.waiting import follow
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.control_pb2 import DeployStackResponse, ServiceProgress
+from swarm_api.control_pb2 import DeployStackResponse, ServiceProgress, WaitServicesResponse
+from swarm_api.kinds import name_of
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.specs_pb2 import ServiceDependency
@@ -19,12 +20,12 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
 from swarm_cli.actions.deploy import running_services
 from swarm_cli.actions.wait import Wait, wait_for
-from swarm_cli.errors import EXIT_FAILED
+from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
-_STOPPED_CODE = 143  # of a process that SIGTERM has ended
+STOPPED_CODE = 143  # of a process that SIGTERM has ended
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,13 +98,14 @@ class AttachedProject:
 
     def _until_end(self, ending: Ending) -> int:
         client = self._session.client
-        for answer in follow(client.connection, self._ids):
+        for answer in follow(client.connection, self._ids, since_version=client.written_version):
             exits = self._exits() if ending.at_first_exit else []
             counted = _without_awaited(exits, answer.services.values())
             if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
                 echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
                 return _code_to_return(ending, counted[0], exits)
             if not any(map(_goes_on, answer.progress.values())):
+                _refuse_dead_ends(answer)
                 return _code_to_return(ending, None, exits)
         return 0
 
@@ -124,14 +126,25 @@ def _without_awaited(exits: Sequence[Task], services: Iterable[Service]) -> list
 
 
 def _goes_on(progress: ServiceProgress) -> bool:
-    return bool(progress.running or progress.paused) or progress.verdict == progress.VERDICT_WAITING
+    is_awaited = progress.verdict == progress.VERDICT_WAITING and not progress.dead_end
+    return bool(progress.running or progress.paused) or is_awaited
+
+
+def _refuse_dead_ends(answer: WaitServicesResponse) -> None:
+    """Raise CliError for a service that keeps crashing. Under docker compose, its one container would have exited."""
+    for service_id, progress in answer.progress.items():
+        if progress.dead_end:
+            raise CliError(
+                f"Service {name_of(answer.services[service_id])} fails at every start ({progress.latest_failure}), and "
+                "the cluster keeps trying; 'swarm-cli compose stop' ends that, and 'restart: \"no\"' runs it only once."
+            )
 
 
 def _code_to_return(ending: Ending, first: Task | None, exits: Sequence[Task]) -> int:
     if not ending.code_from:
         return _code_of(first) if first else 0
     own = (task for task in exits if task.service_annotations.name == ending.code_from)
-    return next(map(_code_of, own), _STOPPED_CODE)
+    return next(map(_code_of, own), STOPPED_CODE)
 
 
 def _code_of(task: Task) -> int:

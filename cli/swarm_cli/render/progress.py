@@ -83,7 +83,7 @@ class _ServiceLog:
             self._reason, self._reason_since = service.waiting_for, now
         patience_s = _LONG_WAIT_S if now - self._reason_since >= _STEADY_S else _VERY_LONG_WAIT_S
         if service.done:
-            self._print(f"{service} (done)", now)
+            self._print(f"{service} ({'has failed since' if service.since_start else 'done'})", now)
         elif service.running > self._most_running and not service.is_settling:
             self._most_running = service.running
             self._print(f"{service.name}: {service.count}", now)

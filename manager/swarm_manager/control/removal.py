@@ -39,6 +39,7 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
 from swarm_manager.control.writes import rehearse, write
+from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
 from swarm_manager.core.project_files.deployed_folders import (
@@ -135,15 +136,17 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
 
 
 def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:
-    """Return a request that names those of its services which have ended."""
+    """Return a request that names those of its services which have ended, and which no other needs to start again."""
     active = [entry.name for entry in request.file.services if not entry.inactive]
     meant = set(request.services or active)
     ended = (service for service in visible_members(view, SERVICE, stack) if _has_ended(view, service))
+    going = {name for name in map(name_of, ended) if name in meant or not (meant or request.HasField("file"))}
+    members = {name_of(service): service for service in members_of(view, SERVICE, stack)}
+    staying = (service for name, service in members.items() if name not in going and not service.pending_delete)
+    going -= {name_of(needed) for service in staying for needed in all_dependencies(service, members.get)}
     narrowed = copy_of(request)
-    narrowed.services[:] = [
-        name for name in map(name_of, ended) if name in meant or not (meant or request.HasField("file"))
-    ]
-    narrowed.keep_services.extend(set(map(name_of, members_of(view, SERVICE, stack))).difference(narrowed.services))
+    narrowed.services[:] = sorted(going)
+    narrowed.keep_services.extend(members.keys() - going)
     return narrowed
 
 

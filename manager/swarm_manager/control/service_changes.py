@@ -22,7 +22,7 @@ from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
-from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
+from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -111,6 +111,13 @@ def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:
     return members
 
 
+def _note_exit_code(view: View, service: Service, stopped: Service) -> None:
+    code = exit_code_of(view, service)
+    stopped.ClearField("exit_code_before_stop")
+    if code is not None and cluster_version(view.cluster) >= Release(0, 7):
+        stopped.exit_code_before_stop = code
+
+
 def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeServicesRequest) -> None:
     service = step.service
     if service.pending_delete:
@@ -119,11 +126,8 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
         changed = restarted(service, caller_name(), changes.now)
     else:
         changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
-    is_stop = is_stopped(changed.spec) and not is_stopped(service.spec)
-    if is_stop and has_finished(view, service) and cluster_version(view.cluster) >= Release(0, 7):
-        changed.finished_before_stop = True
-    elif is_stop:
-        changed.ClearField("finished_before_stop")
+    if is_stopped(changed.spec) and not is_stopped(service.spec):
+        _note_exit_code(view, service, changed)
     if request.HasField("stop_grace_period"):
         changed = with_grace(changed, request.stop_grace_period)
     changed = accepting_rollback(view, changed)

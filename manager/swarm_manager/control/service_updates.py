@@ -50,6 +50,7 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     changed = copy_of(service)
     changed.spec.CopyFrom(spec)
     changed.spec_changed_by = caller_name()
+    changed.ClearField("spares_dependents")
     start_or_continue(service, changed, canary, at)
     return changed
 
@@ -229,9 +230,10 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
     if state in _RESUMED:
         raise RefusedError(
             f"The update of {service.spec.annotations.name} is paused, so its tasks are not of one version; resume it "
-            "or roll it back before a restart."
+            "or roll it back before a restart, with 'swarm-cli service resume' or 'swarm-cli service rollback'."
         )
     changed.restart_asked_at.CopyFrom(at)
+    changed.ClearField("spares_dependents")
     changed.update_status.ignores_budget = False
     if state not in (*_PAUSED, UpdateStatus.STATE_CANARY):
         message = f"restart asked for by {who or 'a user'}"

@@ -28,10 +28,11 @@ from swarm_manager.control.references import users_of
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import record_folder
 from swarm_manager.control.versions import side_version
+from swarm_manager.core.orchestrate.dependencies.conditions import is_failing
 from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import copy_of, is_healthy
+from swarm_manager.core.state.objects import copy_of, has_started, is_healthy
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError
 
@@ -57,7 +58,9 @@ def without_running(view: View, request: DeployStackRequest) -> DeployStackReque
 
 
 def _must_stay(view: View, service: Service) -> bool:
-    return any(is_under_way(view, one) for one in (service, *restarted_with(view, service)))
+    """One that only waits for its next try is deployed, because the file may have the cure."""
+    runs = any(map(has_started, view.tasks_of_service(service.id).values()))
+    return is_under_way(view, service) and (runs or not is_failing(view, service))
 
 
 def _is_ready(view: View, need: ServiceDependency, running: dict[str, Service]) -> bool:
@@ -84,6 +87,12 @@ class RunDeployment(Deployment):
 
     def _service_specs(self) -> list[ServiceSpec]:
         return [spec for spec in super()._service_specs() if spec.annotations.name != self._request.one_off.service]
+
+    def _with_spec(self, service: Service, spec: ServiceSpec) -> Service:
+        changed = super()._with_spec(service, spec)
+        if changed is not service and restarted_with(self._before, service):
+            changed.spares_dependents = True
+        return changed
 
     def _release_ports(self) -> None:
         """Free no port of the command's service, which keeps running."""

@@ -78,4 +78,6 @@ def _of_whole_stack(view: View, request: ChangeServicesRequest, members: Sequenc
 
 
 def _has_done_its_work(view: View, service: Service) -> bool:
-    return service.finished_before_stop if is_stopped(service.spec) else has_finished(view, service)
+    if is_stopped(service.spec):
+        return service.HasField("exit_code_before_stop") and service.exit_code_before_stop == 0
+    return has_finished(view, service)

@@ -138,8 +138,17 @@ class ImageFacts:
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
 
     def _sources(self, service: str, image: str) -> RegistrySources:
-        own = self.deployed_logins.get(login_name(service, parse_image(image).registry))
-        return sources_of(self._store.snapshot, service, image, own or self.new_login)
+        return sources_of(self._store.snapshot, service, image, self._deployed_login(service, image) or self.new_login)
+
+    def brings_new_login(self, service: str, image: str) -> bool:
+        """Say whether the deploy brings a login for this service that it does not have yet."""
+        if not self.deployed_logins or self._deployed_login(service, image) is None:
+            return False
+        before = sources_of(self._store.snapshot, service, image, None)
+        return before != self._sources(service, image)
+
+    def _deployed_login(self, service: str, image: str) -> SecretSpec | None:
+        return self.deployed_logins.get(login_name(service, parse_image(image).registry))
 
     def is_refused(self, service: str, image: str) -> bool:
         """Say whether a node was refused by the registry, or could not reach it. A slow one tells nothing."""

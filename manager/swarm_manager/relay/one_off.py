@@ -40,10 +40,10 @@ def unstarted_job(view: View, job_id: str) -> Service:
     return job
 
 
-async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task | str]:
+async def wait_until_ready(store: Store, service_id: str, *, as_compose: bool = False) -> AsyncIterator[Task | str]:
     """The job's task as soon as its container can start; before that, what it waits for, if it takes long.
 
-    Raises RefusedError when it will not start.
+    Raises RefusedError when it will not start; with `as_compose`, also as soon as only a user can help.
     """
     said = ""
     async for commits in store.follow(store.snapshot.index, _SPEAK_AFTER_S, about=[service_id]):
@@ -51,8 +51,8 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
             raise RefusedError("the task was removed before it started")
         since = job.spec_version.index
         starts = StartJudge(store.snapshot, since, store.clock.read().now_ns, sees(store.snapshot))
-        if failure := starts.dependency_failure(job):
-            raise RefusedError(f"the task cannot start, because {failure}")
+        if as_compose and (failure := starts.command_failure(job)):
+            raise RefusedError(f"the task cannot start: {failure}")
         for task in store.snapshot.tasks_of_service(service_id).values():
             if task.status.data and not is_wanted(task):  # its replacement says what is wrong with the data
                 continue

@@ -105,6 +105,8 @@ class PinImages:
             if _is_nowhere(wish, choice, facts, built):
                 prepared.lacking_images.append(name)
             if wish.is_deploy and prepared.request.as_compose and not wish.is_dry_run:
+                if problem := _login_problem(wish, facts, built):
+                    raise RefusedError(f"Your login does not get the image of {name}, so nothing changed. {problem}")
                 _refuse_failed_pull(wish, choice, is_nowhere=name in prepared.lacking_images)
 
 
@@ -114,6 +116,15 @@ def _refuse_failed_pull(wish: Wish, choice: Choice, *, is_nowhere: bool) -> None
         image, name = wish.spec.task.container.image, wish.spec.annotations.name
         why = choice.warning or "No node has it."
         raise RefusedError(f"The image {image} of {name} cannot be had, so nothing was changed. {why}")
+
+
+def _login_problem(wish: Wish, facts: ImageFacts, built: Collection[str]) -> str:
+    """Say why the login that comes with a deploy does not work. It would take the place of one that may."""
+    name, container = wish.spec.annotations.name, wish.spec.task.container
+    is_pulled = container.pull_policy != container.PULL_POLICY_NEVER and listed_name(container.image) not in built
+    if is_pulled and facts.brings_new_login(name, container.image) and facts.is_refused(name, container.image):
+        return facts.resolve(name, container.image).problem
+    return ""
 
 
 def _is_admitted(view: View, wish: Wish) -> bool:
@@ -158,5 +169,6 @@ def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]
             if _is_new(wish, digest) and not (wish.is_dry_run or choice.is_missing):
                 facts.learn_platforms(wish, digest)
             _is_nowhere(wish, choice, facts, built)  # so that its questions are answered by then
+            _login_problem(wish, facts, built)
             choices.append(choice)
     return choices

@@ -149,7 +149,7 @@ class ContainerRpcs:
         try:
             if note:
                 yield ProcessOutput(waits_for=note).SerializeToString()
-            async for found in wait_until_ready(self._store, job.id):
+            async for found in wait_until_ready(self._store, job.id, as_compose=bool(start.job_id)):
                 if isinstance(found, str):
                     yield ProcessOutput(waits_for=found).SerializeToString()
                     continue

@@ -100,6 +100,9 @@ def up_(
 @click.option("--no-deps", is_flag=True, help="Do not start the service's dependencies.")
 @click.option("--remove-orphans", "prune", is_flag=True, help="Remove services that are no longer in the compose file.")
 @click.option("--interactive", "-i", is_flag=True, expose_value=False, help="Pass standard input, as by default.")
+@click.option(
+    "--tty", "-t", is_flag=True, expose_value=False, help="Allocate a pseudo-TTY if there is one, as by default."
+)
 @click.option("--no-stdin", is_flag=True, help="Do not read standard input.")
 @click.option("--quiet", "-q", is_flag=True, help="Suppress progress output.")
 @registry_auth_option

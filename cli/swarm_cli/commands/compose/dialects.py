@@ -27,7 +27,7 @@ DIALECTS = {
         },
     ),
     "run": Dialect(
-        "--quiet-pull --quiet-build --tty -t",
+        "--quiet-pull --quiet-build",
         {
             "--service-ports -P --publish -p --use-aliases": _FORWARD,
             "--volume -v": f"{_IN_FILE}; a file also passes through standard input and output",

@@ -13,6 +13,7 @@ from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
 
+from swarm_cli.actions.attached_project import STOPPED_CODE
 from swarm_cli.commands.compose.variants import deployed
 from swarm_cli.commands.project import some_services
 from swarm_cli.flags.common import check_filter, filter_option, format_option
@@ -92,6 +93,8 @@ def _stopped_tasks(service: Service) -> list[Task]:
     """A stop removes the tasks, whereas docker compose lists their containers as exited."""
     count = max(service.spec.replicated.stopped_replicas, 1) if is_stopped(service.spec) else 0
     ended = TaskStatus(state=TASK_STATE_SHUTDOWN, timestamp=service.meta.updated_at)
+    has_code = service.HasField("exit_code_before_stop")
+    ended.container.exit_code = service.exit_code_before_stop if has_code else STOPPED_CODE
     spec, names = service.spec.task, service.spec.annotations
     return [
         Task(slot=slot + 1, status=ended, spec=spec, service_annotations=names, meta=service.meta)
@@ -119,7 +122,7 @@ def _row(
     return {
         "Command": json.dumps(command if is_short else f"{command[: _SHORT_COMMAND - 1]}…", ensure_ascii=False),
         "CreatedAt": f"{task.meta.created_at.ToDatetime():%Y-%m-%d %H:%M:%S} +0000 UTC",
-        "ExitCode": task.status.container.exit_code,
+        "ExitCode": (crashed if crashed and state == "restarting" else task).status.container.exit_code,
         "Health": health,
         "ID": task.status.container.container_id[: None if whole else _SHORT_ID],
         "Image": container.image if whole else short_image(container.image),

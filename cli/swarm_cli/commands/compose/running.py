@@ -80,7 +80,10 @@ def unpause_(services: tuple[str, ...]) -> None:
 @click.option("--stop", "-s", "stops", is_flag=True, help="Stop the services first.")
 @click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Warn that anonymous volumes with data stay.")
 def rm_(services: tuple[str, ...], force: bool, stops: bool, with_volumes: bool) -> None:
-    """Remove the services of the compose file that are stopped or have ended. Their volumes stay."""
+    """Remove the services of the compose file that are stopped or have ended.
+
+    Their volumes stay, and so does a service that another one needs to start again.
+    """
     if stops:
         short.change_project("stop", services, project(), Wait(), as_compose=True)
     session, loaded = current(), project().load(services) if project().has_file else None
@@ -94,7 +97,7 @@ def rm_(services: tuple[str, ...], force: bool, stops: bool, with_volumes: bool)
     for warning in response.warnings:
         warn(warning)
     if not response.changes:
-        echo("No stopped services.", err=True)
+        echo("No stopped services that the others can do without.", err=True)
     elif with_volumes:
         warn("Anonymous volumes that have data stay; 'swarm-cli volume ls' lists them, and 'volume rm' deletes one.")
     follow_removal(session, response.changes, Wait())

@@ -43,8 +43,8 @@ def jobs(monkeypatch):
     """The tasks with which commands have run."""
     tasks, usual = [], relay.wait_until_ready
 
-    async def noting(store, service_id):
-        async for found in usual(store, service_id):
+    async def noting(store, service_id, **options):
+        async for found in usual(store, service_id, **options):
             if not isinstance(found, str):
                 tasks.append(found)
             yield found
@@ -101,6 +101,28 @@ def test_up_fails_if_a_migration_fails(shop, web):
     write(schema="db:1", web={"image": web, **AFTER_MIGRATION})
     done = shop.run("compose up -d")
     assert (done.code, "shop_schema" in done.err.partition("Error")[2]) == (1, True)
+
+
+def test_up_only_warns_of_a_crashed_release_that_others_wait_to_start(shop):
+    write(api="app:1", web={"image": "app:1", "depends_on": ["api"]})
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    write(api="app:2", web={"image": "db:1", "depends_on": ["api"]})
+    assert "Warning: shop_api" in shop.must("compose up -d").err
+
+
+def test_up_fails_if_a_dependency_ends_instead_of_becoming_healthy(shop):
+    write(db="seed:1", web={"image": "app:1", "depends_on": {"db": {"condition": "service_healthy"}}})
+    assert "cannot become healthy" in shop.run("compose up -d").err
+
+
+def test_up_stops_following_a_service_that_fails_at_every_start(shop):
+    shop.cluster.end_image("app:1", TASK_STATE_FAILED)
+    shop.cluster.seconds_a_write = 90
+    write(test="app:1")
+    done = shop.run("compose up")
+    assert done.code == 1
+    assert "fails at every start" in done.err
 
 
 def test_an_image_that_is_nowhere_changes_nothing(shop):
@@ -210,6 +232,38 @@ def test_run_fails_with_its_dependency(shop):
     assert (done.code, "its dependency shop_schema has failed" in done.err) == (1, True)
 
 
+def test_run_deploys_the_cure_of_a_migration_that_is_being_tried_again(shop):
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    write(schema="db:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("up -d")
+    write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("compose run web ls")
+
+
+@pytest.mark.parametrize(("image", "condition"), [("seed:1", "completed_successfully"), ("db:1", "started")])
+def test_run_starts_a_dependency_without_restarting_those_that_follow_it(shop, image, condition):
+    def release(number):
+        needs = {"first": {"condition": f"service_{condition}", "restart": True}}
+        write(first={"image": image, "environment": {"RELEASE": number}}, web={"image": "app:1", "depends_on": needs})
+
+    release(1)
+    shop.must("compose up -d")
+    if condition == "started":
+        shop.must("compose stop first")
+    web = task_ids(shop, "web")
+    release(2)
+    shop.must("compose run -it web ls")
+    assert ["RELEASE=2"] in [list(task.spec.container.env) for task in shop.cluster.tasks("shop_first")]
+    assert task_ids(shop, "web") == web
+    shop.must("compose restart first")
+    assert task_ids(shop, "web") != web
+
+
+def test_run_fails_if_no_node_fits(shop):
+    write(web={"image": "app:1", "deploy": {"placement": {"constraints": ["node.hostname == none"]}}})
+    assert "No suitable node" in shop.run("compose run web ls").err
+
+
 def test_run_refuses_other_files_for_a_written_folder(shop):
     def write_there():
         (task,) = shop.cluster.running("shop_web")
@@ -289,6 +343,23 @@ def test_rm_removes_what_has_ended_and_nothing_else(shop):
     assert "No stopped" in shop.must("compose rm -f db").err
 
 
+def test_rm_keeps_what_a_service_needs_to_start_again(shop):
+    write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("compose up -d")
+    shop.must("compose rm -f")
+    shop.must("compose restart web")
+    shop.must("service rm shop_schema")
+    assert "shop_schema is not deployed" in shop.run("compose restart web").err
+
+
+def test_ps_calls_only_a_service_that_has_finished_a_success(shop):
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    write(web="app:1", test="db:1", seed="seed:1")
+    shop.must("compose up -d")
+    shop.must("compose stop")
+    assert shop.must("compose ps -a --format '{{.Service}}={{.ExitCode}}'").out == "seed=0\ntest=1\nweb=143\n"
+
+
 def test_ps_answers_the_keys_filters_and_templates_of_compose(shop):
     write(web={"image": "app:1", "ports": ["8080:80"]}, db="db:1", seed="seed:1")
     shop.must("compose up -d")
@@ -343,3 +414,21 @@ def test_a_login_that_comes_with_a_deploy_belongs_to_its_service(shop, tmp_path,
     secrets = {name_of(secret): secret.spec.data for secret in shop.cluster.snapshot.secrets.values()}
     assert secrets == {"shop_web_registry.registry.test": b"hush:hush"}
     assert b"hush" not in b"".join(stack.SerializeToString() for stack in shop.cluster.snapshot.stacks.values())
+
+
+def test_a_login_that_the_registry_refuses_replaces_none_that_works(shop, tmp_path):
+    def log_in(password):
+        config = {"auths": {"registry.test": {"username": "ann", "password": password}}}
+        (tmp_path / "docker/config.json").write_text(json.dumps(config))
+
+    registry = shop.cluster.nodes.engines.registry
+    registry["registry.test/app:1"] = digest_of(b"private")
+    (tmp_path / "docker").mkdir()
+    write(web="registry.test/app:1")
+    log_in("good")
+    shop.must("compose up -d --with-registry-auth")
+    del registry["registry.test/app:1"]
+    shop.must("compose up -d --with-registry-auth")
+    log_in("expired")
+    assert shop.run("compose up -d --with-registry-auth").code == 1
+    assert shop.cluster.get(SECRET, "shop_web_registry.registry.test").spec.data == b"good"

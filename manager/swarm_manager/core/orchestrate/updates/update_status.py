@@ -39,9 +39,11 @@ def set_update_status(
     if state not in (*PAUSED, *UNDER_WAY):
         status.ignores_budget = False
         new.ClearField("restart_asked_at")
+        new.ClearField("spares_dependents")
+    spares_dependents = reconciler.service.spares_dependents
     reconciler.service = new
     reconciler.txn.put(OBJECT_KIND_SERVICE, new)
-    if new.update_status.HasField("completed_at"):
+    if new.update_status.HasField("completed_at") and not spares_dependents:
         _restart_dependents(reconciler)
 
 

@@ -5,6 +5,7 @@ limit, so it fails as soon as a dependency has failed, or only a user can help. 
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import ServiceProgress
@@ -14,7 +15,9 @@ from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.states import is_failure, is_wanted, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
+from swarm_manager.core.orchestrate.dependencies.blocker import BlockerKind
 from swarm_manager.core.orchestrate.dependencies.conditions import unmet_conditions
+from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
@@ -22,6 +25,7 @@ from swarm_manager.core.orchestrate.verdicts.census import Aim
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.progress import report_of
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.snapshot import View
@@ -84,12 +88,19 @@ class StartJudge:
             for need, needed in self._unmet(unvisited.pop()):
                 verdict = self._judged(needed)
                 is_start = need.condition == need.CONDITION_STARTED
-                if why := self._why_it_cannot_start(verdict) if is_start else self._why_it_does_not_work(verdict):
+                why = self._why_it_cannot_start(verdict) if is_start else self._why_it_does_not_work(verdict)
+                if need.condition == need.CONDITION_HEALTHY and has_finished(self._view, needed):
+                    why = "it has exited with 0, so it cannot become healthy"
+                if why:
                     return f"its dependency {name_of(needed)} has failed: {why}"
                 if needed.id not in seen:
                     seen.add(needed.id)
                     unvisited.append(needed)
         return ""
+
+    def command_failure(self, job: Service) -> str:
+        """Return why the task of a one-off command will not start."""
+        return self.dependency_failure(job) or self._why_no_node(self._judged(job))
 
     def _judged(self, service: Service) -> Verdict:
         return judge(self._view, service, self._now_ns, since=self._since)
@@ -106,6 +117,9 @@ class StartJudge:
 
     def _if_blocked(self, verdict: Verdict) -> Outcome | None:
         """A service that still serves may wait for one that has crashed, until a migration cures that."""
+        unmet = unmet_conditions(self._view, verdict.census.service.spec.depends_on)
+        if absent := next((name for kind, name, _ in unmet if kind is BlockerKind.ABSENT), ""):
+            return Outcome(ServiceProgress.VERDICT_FAILED, f"its dependency {absent} is not deployed")
         blocker = blocking_service(self._view, verdict.census.service)
         if blocker is None:
             return None
@@ -128,9 +142,17 @@ class StartJudge:
         is_repeated = len(recent) - len(set(recent)) >= _REFUSALS - 1
         if refused and (is_repeated or verdict.cause in _AFTER_START):
             return f"it cannot start: {problem_of(refused[-1].status)}"
-        if verdict.cause in _AFTER_START and verdict.has_failed and not started:
+        if verdict.cause in _AFTER_START and verdict.has_failed and not (started or self._follows_failure(verdict)):
             return report_of(verdict).reason
-        unplaced = (task for task in tries if is_wanted(task) and waits_for_node(task))
+        return self._why_no_node(verdict)
+
+    def _follows_failure(self, verdict: Verdict) -> bool:
+        """Return whether the update of a dependency has failed. `dependency_failure` says whether that is an error."""
+        needed = all_dependencies(verdict.census.service, partial(self._view.referred_to, SERVICE))
+        return any(self._is_awaited(other) and other.update_status.failed for other in needed)
+
+    def _why_no_node(self, verdict: Verdict) -> str:
+        unplaced = (task for task in self._tries(verdict) if is_wanted(task) and waits_for_node(task))
         stuck = (task for task in unplaced if self._now_ns - ns(task.status.timestamp) > _NODE_WAIT_NS)
         return next((task.status.err for task in stuck), "")
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
-from swarm_api.states import is_wanted
+from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
 
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
@@ -14,6 +14,9 @@ from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+_FAILURE = 1  # for a task that has failed without an exit code
 
 
 def is_under_way(view: View, service: Service) -> bool:
@@ -30,6 +33,18 @@ def has_finished(view: View, service: Service) -> bool:
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
     is_earlier = or_superseded(service, outdated_test(view, service))
     return bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE and not is_earlier(task) for task in wanted)
+
+
+def exit_code_of(view: View, service: Service) -> int | None:
+    """Return how a service has ended by itself, even if it is about to be tried again; None if it runs or never ran."""
+    if has_finished(view, service):
+        return 0
+    tasks = view.tasks_of_service(service.id).values()
+    ended = [task.status for task in tasks if is_over(task)]
+    if not ended or any(map(has_started, tasks)):
+        return None
+    last = max(ended, key=lambda status: ns(status.timestamp))
+    return (last.container.exit_code or _FAILURE) if is_failure(last) else None
 
 
 def cut_short(view: View, tasks: Iterable[Task]) -> Iterator[str]:
