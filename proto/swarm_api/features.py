@@ -20,6 +20,7 @@ NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.as_compose": "'swarm-cli compose'",
     "DeployStackRequest.one_off": "'swarm-cli compose'",
     "DeployStackRequest.stop_grace_period": "'swarm-cli compose'",
+    "DeployStackRequest.without_restart": "'swarm-cli compose'",
     "FindTaskRequest.only_deployed": "'swarm-cli compose'",
     "RemoveStackRequest.only_ended": "'swarm-cli compose'",
     "RunStart.job_id": "'swarm-cli compose'",

@@ -1,5 +1,7 @@
 """The comparison of JSON output notices what it is there for."""
 
+import re
+
 from swarm_cli.main import cli
 
 from tests.released.documents import losses, shape, time_shift
@@ -41,5 +43,5 @@ def test_a_lost_key_another_type_and_another_word_are_noticed() -> None:
 def test_every_listing_goes_into_the_next_record() -> None:
     commands = [name.split()[1:] for name, _ in command_facts("", cli) if name.startswith("command ")]
     listings = [" ".join(words) for words in commands if {"ls", "ps", "inspect", "history"} & set(words)]
-    commands = [re.sub(r" -f \S+", "", line) for line in LISTINGS]  # that of `compose` stands before its command
-    assert [name for name in listings if not any(line.startswith(name) for line in commands)] == []
+    lines = [re.sub(r" -f \S+", "", line) for line in LISTINGS]  # that of `compose` stands before its command
+    assert [name for name in listings if not any(line.startswith(name) for line in lines)] == []

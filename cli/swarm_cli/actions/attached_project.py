@@ -10,7 +10,7 @@ from swarm_api.client.errors import ClientError
 from swarm_api.client.log_merge import LogLine, LogOptions
 from swarm_api.client.waiting import follow
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.control_pb2 import DeployStackResponse, ServiceProgress, WaitServicesResponse
+from swarm_api.control_pb2 import DeployStackResponse, WaitServicesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
@@ -104,8 +104,8 @@ class AttachedProject:
             if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
                 echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
                 return _code_to_return(ending, counted[0], exits)
-            if not any(map(_goes_on, answer.progress.values())):
-                _refuse_dead_ends(answer)
+            if not any(_goes_on(answer, service_id) for service_id in answer.progress):
+                _refuse_failures(answer)
                 return _code_to_return(ending, None, exits)
         return 0
 
@@ -125,18 +125,24 @@ def _without_awaited(exits: Sequence[Task], services: Iterable[Service]) -> list
     return [task for task in exits if task.service_annotations.name not in awaited]
 
 
-def _goes_on(progress: ServiceProgress) -> bool:
-    is_awaited = progress.verdict == progress.VERDICT_WAITING and not progress.dead_end
+def _goes_on(answer: WaitServicesResponse, service_id: str) -> bool:
+    progress = answer.progress[service_id]
+    is_awaited = progress.verdict == progress.VERDICT_WAITING and not _is_given_up(answer, service_id)
     return bool(progress.running or progress.paused) or is_awaited
 
 
-def _refuse_dead_ends(answer: WaitServicesResponse) -> None:
-    """Raise CliError for a service that keeps crashing. Under docker compose, its one container would have exited."""
+def _is_given_up(answer: WaitServicesResponse, service_id: str) -> bool:
+    """Return whether the cluster tries a service again whose container docker compose would have left exited."""
+    progress, service = answer.progress[service_id], answer.services.get(service_id)
+    return service is not None and (progress.dead_end or (service.lacks_restart and bool(progress.latest_failure)))
+
+
+def _refuse_failures(answer: WaitServicesResponse) -> None:
     for service_id, progress in answer.progress.items():
-        if progress.dead_end:
+        if _is_given_up(answer, service_id):
             raise CliError(
-                f"Service {name_of(answer.services[service_id])} fails at every start ({progress.latest_failure}), and "
-                "the cluster keeps trying; 'swarm-cli compose stop' ends that, and 'restart: \"no\"' runs it only once."
+                f"Service {name_of(answer.services[service_id])} has failed ({progress.latest_failure}), and the "
+                "cluster keeps trying; 'swarm-cli compose stop' ends that, and 'restart: \"no\"' runs it only once."
             )
 
 

@@ -143,6 +143,8 @@ class Deployment:
         refuse_unfit_partners(self._txn, members)
         self._pair_releases()
         self._note_large_files()
+        if request.as_compose:
+            self._note_restart_keys()
         stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)
@@ -400,6 +402,17 @@ class Deployment:
             if paths:
                 noted.large_files.not_applied.extend(paths)
             self._changes.amend(noted)
+
+    def _note_restart_keys(self) -> None:
+        """Tell the waits of `compose` which services docker compose would not try again."""
+        written = {name_of(service): service for service in written_services(self._changes)}
+        without_restart = set(self._request.without_restart)
+        for name in (spec.annotations.name for spec in self._service_specs()):
+            service = written.get(name) or self._before.named(SERVICE, name)
+            if service is not None and service.lacks_restart != (name in without_restart):
+                noted = copy_of(service)
+                noted.lacks_restart = name in without_restart
+                self._changes.amend(noted)
 
     def _pair_releases(self) -> None:
         """Let the deployed services start with their dependencies as this request has them."""

@@ -16,6 +16,7 @@ from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, Kind, name_of
 from swarm_api.objects_pb2 import Service, Stack
+from swarm_api.spec.archives import part_names
 from swarm_api.spec.project_folders import folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec, ServiceDependency, ServiceSpec
 from swarm_api.types_pb2 import Remedy
@@ -114,6 +115,10 @@ class RunDeployment(Deployment):
         record_folder(stack, self._request.folder)
         self._changes.create(stack)
         return stack.id
+
+    def _keep_folders(self) -> set[str]:
+        """Also keep the command's own files, although its job does not exist yet."""
+        return super()._keep_folders() | set(part_names(self._request.services))
 
     def _deploy_data_object(self, kind: Kind[Any], spec: SecretSpec | ConfigSpec) -> None:
         name = spec.annotations.name

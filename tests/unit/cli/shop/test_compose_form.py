@@ -11,6 +11,7 @@ from swarm_api.images.image_names import digest_of
 from swarm_api.kinds import SECRET, VOLUME, name_of
 from swarm_api.spec.modes import is_stopped
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED
+from swarm_manager.core.state.objects import data_references
 from swarm_manager.relay import service as relay
 
 from tests.unit.cli.shop.running import Shop
@@ -116,13 +117,23 @@ def test_up_fails_if_a_dependency_ends_instead_of_becoming_healthy(shop):
     assert "cannot become healthy" in shop.run("compose up -d").err
 
 
-def test_up_stops_following_a_service_that_fails_at_every_start(shop):
+def test_up_stops_following_a_service_that_has_failed(shop):
     shop.cluster.end_image("app:1", TASK_STATE_FAILED)
-    shop.cluster.seconds_a_write = 90
+    shop.cluster.seconds_a_write = 2
     write(test="app:1")
     done = shop.run("compose up")
     assert done.code == 1
-    assert "fails at every start" in done.err
+    assert "shop_test has failed" in done.err
+
+
+@pytest.mark.parametrize(
+    ("keys", "error"), [({}, "shop_schema has failed"), ({"restart": "on-failure"}, "Not converged")]
+)
+def test_up_waits_for_a_second_try_of_a_migration_only_if_the_file_asks_for_one(shop, keys, error):
+    shop.cluster.end_image("app:1", TASK_STATE_FAILED)
+    shop.cluster.seconds_a_write = 2
+    write(schema={"image": "app:1", **keys}, web={"image": "db:1", **AFTER_MIGRATION})
+    assert error in shop.run("compose up -d --wait-timeout 0.2").err
 
 
 def test_an_image_that_is_nowhere_changes_nothing(shop):
@@ -262,6 +273,16 @@ def test_run_starts_a_dependency_without_restarting_those_that_follow_it(shop, i
 def test_run_fails_if_no_node_fits(shop):
     write(web={"image": "app:1", "deploy": {"placement": {"constraints": ["node.hostname == none"]}}})
     assert "No suitable node" in shop.run("compose run web ls").err
+
+
+def test_run_gets_its_files_also_if_it_starts_a_dependency(shop, jobs):
+    Path("app").mkdir()
+    Path("app/code").write_text("1")
+    write(db="db:1", web={"image": "app:1", "volumes": ["./app:/app"], "depends_on": ["db"]})
+    shop.must("compose run web ls")
+    needed = data_references(jobs[0].spec.container)
+    assert needed
+    assert set(needed) <= set(shop.cluster.snapshot.configs)
 
 
 def test_run_refuses_other_files_for_a_written_folder(shop):

@@ -116,7 +116,7 @@ class StartJudge:
                 yield need, needed
 
     def _if_blocked(self, verdict: Verdict) -> Outcome | None:
-        """A service that still serves may wait for one that has crashed, until a migration cures that."""
+        """A service may wait for one that has crashed, until a migration cures that."""
         unmet = unmet_conditions(self._view, verdict.census.service.spec.depends_on)
         if absent := next((name for kind, name, _ in unmet if kind is BlockerKind.ABSENT), ""):
             return Outcome(ServiceProgress.VERDICT_FAILED, f"its dependency {absent} is not deployed")
@@ -127,8 +127,7 @@ class StartJudge:
         if is_awaited and not self._judged(blocker).has_failed:
             return None
         reason = f"its new release waits for {name_of(blocker)}, which has failed"
-        serves = is_awaited and verdict.census.counts.running
-        return Outcome(ServiceProgress.VERDICT_STARTED if serves else ServiceProgress.VERDICT_FAILED, reason)
+        return Outcome(ServiceProgress.VERDICT_STARTED if is_awaited else ServiceProgress.VERDICT_FAILED, reason)
 
     def _why_it_cannot_start(self, verdict: Verdict) -> str:
         if verdict.cause in _HOPELESS:
@@ -165,6 +164,9 @@ class StartJudge:
         unready = [task for task in self._tries(verdict) if is_live(task) and task.status.unready]
         if unhealthy := [task for task in failures if task.status.unhealthy] or unready:
             return problem_of(unhealthy[-1].status)
+        crashes = [task for task in failures if _has_run(task) and not task.status.interrupted]
+        if crashes and verdict.census.service.lacks_restart:
+            return problem_of(crashes[-1].status)
         span_ns = ns(failures[-1].status.timestamp) - ns(failures[0].status.timestamp) if failures else 0
         keeps_crashing = len(failures) >= _CRASHES and span_ns > _CRASHING_NS
         if failures and (keeps_crashing or verdict.is_dead_end(self._since)):
