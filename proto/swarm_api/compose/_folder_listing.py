@@ -38,21 +38,50 @@ _ENTRY_BYTES = 32  # that an entry takes in an archive, besides its path and dat
 _TOO_LARGE = f"does not fit into the {MAX_ARCHIVE_BYTES // 2**20} MiB and {MAX_ARCHIVE_ENTRIES:,} files of a deploy"
 
 
-class _GitStates:
-    """What git knows of the paths below a mounted one. It notes the patterns that it reads in the checkout."""
+class _IgnoreFiles:
+    """The `.gitignore` files that concern a mounted path. It notes the patterns that it reads in the checkout."""
 
-    def __init__(self, files: FileSource, repository: Repository, source: Path, checkout: Checkout) -> None:
-        self._files, self._repository, self._checkout = files, repository, checkout
-        self._prefix = "/".join(source.relative_to(repository.top).parts)
-        self._tracked = repository.tracked_below(self._prefix)
-        self._tracked_folders = {folder for path in self._tracked for folder in parents_of(path)}
+    def __init__(
+        self, files: FileSource, top: Path, source: Path, checkout: Checkout, exclude_files: Collection[Path] = ()
+    ) -> None:
+        self._files, self._top, self._checkout = files, top, checkout
+        self._prefix = "/".join(source.relative_to(top).parts)
         self._rules = IgnoreRules()
-        checkout.has_git = True
         checkout.path_in_repository = os.fsencode(self._prefix)
-        for file in repository.exclude_files:
+        for file in exclude_files:
             self._read(file, "")
         for folder in parents_of(self._prefix):
-            self._read(repository.top / folder / ".gitignore", folder)
+            self._read(top / folder / ".gitignore", folder)
+
+    def enter(self, folder: str) -> GitState.ValueType:
+        """Read a folder's patterns, and return its state."""
+        path = self._in_repository(folder)
+        if is_of_git(folder) or self._rules.ignores_folder(path):
+            return IGNORED
+        self._read(self._top / path / ".gitignore", path)
+        return IGNORED if self._rules.ignores_content(path) else UNTRACKED
+
+    def _in_repository(self, path: str) -> str:
+        return posixpath.join(self._prefix, path).rstrip("/")
+
+    def _read(self, file: Path, folder: str) -> None:
+        if not self._files.is_file(file):
+            return
+        with suppress(OSError):  # git goes on, too
+            lines = self._files.read(file, _MAX_IGNORE_FILE_BYTES).decode("utf-8-sig", errors="replace").splitlines()
+            if patterns := [line for line in lines if line and not line.startswith("#")]:
+                self._rules.add(self._checkout.ignore_files.add(folder=os.fsencode(folder), text="\n".join(patterns)))
+
+
+class _GitStates(_IgnoreFiles):
+    """What git knows of the paths below a mounted one."""
+
+    def __init__(self, files: FileSource, repository: Repository, source: Path, checkout: Checkout) -> None:
+        super().__init__(files, repository.top, source, checkout, repository.exclude_files)
+        self._repository = repository
+        self._tracked = repository.tracked_below(self._prefix)
+        self._tracked_folders = {folder for path in self._tracked for folder in parents_of(path)}
+        checkout.has_git = True
         for submodule in self._submodules():
             if files.exists(submodule) and is_empty(submodule, files):
                 self._note_empty_submodule(source, submodule)
@@ -64,14 +93,6 @@ class _GitStates:
             return False
         path = "/".join(project.relative_to(top).parts)
         return self._rules.ignores_folder(path) and not self._repository.tracked_below(path)
-
-    def enter(self, folder: str) -> GitState.ValueType:
-        """Read a folder's patterns, and return its state."""
-        path = self._in_repository(folder)
-        if is_of_git(folder) or self._rules.ignores_folder(path):
-            return IGNORED
-        self._read(self._repository.top / path / ".gitignore", path)
-        return IGNORED if self._rules.ignores_content(path) else UNTRACKED
 
     def of_file(self, file: str) -> GitState.ValueType:
         """Return the state of a file or link."""
@@ -98,17 +119,6 @@ class _GitStates:
         elif submodule.is_relative_to(source):
             self._checkout.empty_submodules.append(os.fsencode(submodule.relative_to(source)))
 
-    def _in_repository(self, path: str) -> str:
-        return posixpath.join(self._prefix, path).rstrip("/")
-
-    def _read(self, file: Path, folder: str) -> None:
-        if not self._files.is_file(file):
-            return
-        with suppress(OSError):  # git goes on, too
-            lines = self._files.read(file, _MAX_IGNORE_FILE_BYTES).decode("utf-8-sig", errors="replace").splitlines()
-            if patterns := [line for line in lines if line and not line.startswith("#")]:
-                self._rules.add(self._checkout.ignore_files.add(folder=os.fsencode(folder), text="\n".join(patterns)))
-
 
 @dataclass(slots=True)
 class _Piece:
@@ -129,7 +139,9 @@ class FolderListing:
         self._files, self._source, self._is_shown, self._apart = files, source, is_shown, apart
         self._disk = files if isinstance(files, DiskFiles) else None
         self._checkout = Checkout(path=os.fsencode(os.path.relpath(source, project)))
-        self._git = self._ask_git(project)
+        top = project if source.is_relative_to(project) else source
+        self._git = self._ask_git(top, project)
+        self._ignore_files = self._git or _IgnoreFiles(files, top, source, self._checkout)
         self._tracked = _Piece(None)
         self._pieces: dict[str, _Piece] = {}
         self._piece_of_folder: dict[str, _Piece] = {}
@@ -203,8 +215,7 @@ class FolderListing:
                     return True
         return False
 
-    def _ask_git(self, project: Path) -> _GitStates | None:
-        start = project if self._source.is_relative_to(project) else self._source
+    def _ask_git(self, start: Path, project: Path) -> _GitStates | None:
         repository = self._disk.repository_of(start) if self._disk else None
         if repository is None:
             return None
@@ -239,7 +250,8 @@ class FolderListing:
         if self._source / path in self._apart:
             self._checkout.left_out.add(path=os.fsencode(path))
             return False
-        state = self._git.enter(path) if self._git else UNTRACKED
+        by_patterns = self._ignore_files.enter(path)
+        state = by_patterns if self._git else UNTRACKED
         is_always_sent = not path or self._tracks_in(path)
         piece = self._piece_for(path, state, may_begin=state == IGNORED or not is_always_sent)
         self._piece_of_folder[path] = piece

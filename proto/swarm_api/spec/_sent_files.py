@@ -160,12 +160,24 @@ class SentFiles:
     def state_of_missing(self, path: str, when_sent: int, *, is_folder: bool = False) -> int:
         """Return how to treat a path that an earlier deploy has sent in this state, and that the checkout lacks."""
         if not self.facts.has_git:
-            return IGNORED if when_sent == IGNORED else UNTRACKED
+            return IGNORED if when_sent == IGNORED or self._is_ignored_without_git(path, is_folder) else UNTRACKED
         if when_sent != UNTRACKED:
             return when_sent
+        return IGNORED if is_of_git(path) or self._matches_pattern(path, is_folder) else UNTRACKED
+
+    def is_ignored(self, path: str) -> bool:
+        """Say whether other checkouts may lack this entry, or have their own."""
+        entry = self.entries[path]
+        return entry.git == IGNORED or (entry.git == UNTRACKED and self._is_ignored_without_git(path, entry.is_folder))
+
+    def _is_ignored_without_git(self, path: str, is_folder: bool) -> bool:
+        """The patterns then only protect the files of other checkouts. The only one has sent all that it lacks."""
+        return not (self.facts.has_git or self.facts.is_sole) and self._matches_pattern(path, is_folder)
+
+    def _matches_pattern(self, path: str, is_folder: bool) -> bool:
         in_repository = posixpath.join(os.fsdecode(self.facts.path_in_repository), path).rstrip("/")
         ignores = self._rules.ignores_content if is_folder else self._rules.ignores_file
-        return IGNORED if is_of_git(path) or ignores(in_repository) else UNTRACKED
+        return bool(self.facts.ignore_files) and ignores(in_repository)
 
     def has_own_owner(self, path: str) -> bool:
         """Say whether an entry belongs to another user or group than its folder."""
@@ -182,11 +194,20 @@ class SentFiles:
             return True
         if state != IGNORED:
             return False
-        made_here = (folder for folder in self._ignored_parents(path) if folder not in self.tracked_folders)
+        made_here = (folder for folder in self._ignored_parents(path) if folder not in self._in_every_checkout)
         return self.folders_with_files.isdisjoint(made_here)
 
     def _ignored_parents(self, path: str) -> list[str]:
-        return [folder for folder in parents_of(path) if folder in self.entries and self.entries[folder].git == IGNORED]
+        return [folder for folder in parents_of(path) if folder in self.entries and self.is_ignored(folder)]
+
+    @cached_property
+    def _in_every_checkout(self) -> frozenset[str]:
+        """The folders with a tracked file. Without git, any file that is not ignored counts as one."""
+        if self.facts.has_git:
+            return self.tracked_folders
+        files = (path for path, entry in self.entries.items() if not entry.is_folder)
+        guessed = (path for path in files if self.facts.ignore_files and not self.is_ignored(path))
+        return self.tracked_folders | _folders_around(guessed)
 
     @cached_property
     def _empty_submodules(self) -> frozenset[str]:

@@ -530,3 +530,22 @@ def test_no_consent_gives_up_a_written_folder_for_a_path_that_no_node_has(world)
     laptop.compose({"web": {"volumes": [".:/app", "/srv/logs:/logs"]}})
     with pytest.raises(ClientError, match="cannot be sent and no node has it"):
         world.up(laptop.edit({}), allow_mount_changes=True)
+
+
+@written_or_not
+def test_without_git_the_patterns_keep_what_another_checkout_has_sent(world, written):
+    site = {".gitignore": "*.rules\ndist\n", "site/page": "v1", "site/dist/index": "v1"}
+    lacking = {"site/access.rules": "closed", "site/dist/old": "a", "site/withdrawn": "b"}
+    world.up(world.checkout("copy", site | lacking, None, "./site:/app"))
+    world.write(written)
+    world.up(world.checkout("tarball", site, None, "./site:/app"))
+    assert world.files() == {"page": "v1", "dist/index": "v1", "access.rules": "closed", **written}
+
+
+@written_or_not
+def test_without_git_the_only_checkout_deletes_whatever_its_patterns_say(world, written):
+    copy = world.checkout("copy", {".gitignore": "*.rules", "page": "v1", "access.rules": "closed"})
+    world.up(copy)
+    world.write(written)
+    world.up(copy.edit({"access.rules": None}))
+    assert world.files() == {"page": "v1", **written}
