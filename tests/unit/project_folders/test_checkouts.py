@@ -549,3 +549,23 @@ def test_without_git_the_only_checkout_deletes_whatever_its_patterns_say(world, 
     world.write(written)
     world.up(copy.edit({"access.rules": None}))
     assert world.files() == {"page": "v1", **written}
+
+
+@pytest.mark.parametrize(
+    ("change_of_build", "written", "stays"),
+    [
+        ({}, {}, False),
+        ({}, {"log": "line"}, False),
+        ({}, {"dist/upload": "photo"}, True),
+        ({"dist/index": None}, {}, True),
+        ({"dist/README": "about"}, {}, True),
+    ],
+)
+def test_a_file_beside_a_placeholder_goes_with_a_new_build(world, change_of_build, written, stays):
+    files = {"dist/.gitkeep": "", "dist/index": "v1", "dist/offer": "old"}
+    laptop = world.checkout("laptop", files, ["dist/*", "!.gitkeep", "!README"])
+    world.up(laptop)
+    world.write(written)
+    world.up(laptop.edit({"dist/offer": None, **change_of_build}))
+    assert ("dist/offer" in world.files()) == stays
+    assert not problems(world)

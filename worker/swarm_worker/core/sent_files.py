@@ -170,6 +170,8 @@ class _Merger:
     def _is_no_deletion(self, path: str) -> bool:
         if self._is_uploaded(path) or self._sent.says_nothing_of(path, self._git_state(path)):
             return True
+        if self._git_state(path) == IGNORED and self._sent.has_build_next_to(path):
+            return not self._has_evidence(path)  # `uploads/.gitkeep` has data that no checkout is to speak for
         return not self._sent.facts.has_git and self._went_with_written_folder(path)
 
     def _is_uploaded(self, path: str) -> bool:
