@@ -569,3 +569,13 @@ def test_a_file_beside_a_placeholder_goes_with_a_new_build(world, change_of_buil
     world.up(laptop.edit({"dist/offer": None, **change_of_build}))
     assert ("dist/offer" in world.files()) == stays
     assert not problems(world)
+
+
+@needs_root
+def test_the_only_checkout_changes_the_owners_of_an_unwritten_folder(world):
+    laptop = world.checkout("laptop", {"work/old": "a"}, [], "./work:/app")
+    world.up(laptop)
+    for path in ("work", "work/old"):
+        os.chown(laptop.folder / path, 1000, 1000)
+    assert not world.up(laptop).warnings
+    assert {(world.folder() / path).stat().st_uid for path in ("", "old")} == {1000}

@@ -219,7 +219,7 @@ class _Successor:
         terms = self._terms
         if terms.is_written:
             return False
-        return "" in terms.overwrite or (self._sent.facts.is_sole and (terms.was_down or not terms.is_writable))
+        return "" in terms.overwrite or self._sent.facts.is_sole
 
     # What counts as a change
 
