@@ -579,3 +579,14 @@ def test_the_only_checkout_changes_the_owners_of_an_unwritten_folder(world):
         os.chown(laptop.folder / path, 1000, 1000)
     assert not world.up(laptop).warnings
     assert {(world.folder() / path).stat().st_uid for path in ("", "old")} == {1000}
+
+
+@pytest.mark.parametrize("later", [{}, {"conf": "program again"}])
+def test_a_file_that_was_copied_back_and_committed_can_be_edited(world, later):
+    laptop = world.checkout("laptop", {"conf": "first"}, [])
+    world.up(laptop)
+    world.write({"conf": "program"})
+    world.up(laptop.edit({"conf": "program"}))
+    world.write(later)
+    world.up(laptop.edit({"conf": "edited"}))
+    assert world.files() == {"conf": "edited", **later}

@@ -147,9 +147,17 @@ class _Merger:
             return Fate.UNCHANGED
         if new == self._present(path):
             return Fate.UNCHANGED if new == FOLDER else Fate.COPIED_BACK
+        if self._is_committed_copy(path):
+            return Fate.APPLY
         if self._is_clusters(path) or any(map(self._is_in_the_way, parents_of(path))):
             return Fate.CONFLICT
         return Fate.APPLY
+
+    def _is_committed_copy(self, path: str) -> bool:
+        """Say whether the volume still has what the user copied back into git, so that an edit of it loses nothing."""
+        is_as_copied = self._old(path).copied_back == self._present(path) != ABSENT
+        is_tracked = self._git_state(path) == TRACKED
+        return is_as_copied and is_tracked and self._sent.facts.is_sole and self._database_of(path) is None
 
     def _fate_of_missing(self, path: str) -> Fate:
         old = self._old(path)
