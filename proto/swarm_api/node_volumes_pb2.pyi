@@ -447,6 +447,7 @@ class PreviewFilesResponse(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     OVERWRITTEN_FIELD_NUMBER: _builtins.int
     KEPT_FIELD_NUMBER: _builtins.int
+    DATABASES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
@@ -457,6 +458,10 @@ class PreviewFilesResponse(_message.Message):
     def kept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """the release lacks them, and that says nothing"""
 
+    @_builtins.property
+    def databases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """not applied either: SQLite files that a container has changed"""
+
     def __init__(
         self,
         *,
@@ -464,10 +469,11 @@ class PreviewFilesResponse(_message.Message):
         removed: _abc.Iterable[_builtins.bytes] | None = ...,
         overwritten: _abc.Iterable[_builtins.bytes] | None = ...,
         kept: _abc.Iterable[_builtins.bytes] | None = ...,
+        databases: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -57,6 +57,7 @@ class FilePreviewer:
                 )
                 continue
             prepared.notes += [note for note in _notes(release, volume, answer) if note not in prepared.notes]
+            prepared.warnings += [text for text in _warnings(release, answer) if text not in prepared.warnings]
             for wanted, path in product(release.mounts, _paths(release, answer.not_applied)):
                 unapplied[wanted.service].append(shown_path(wanted.mount.target, path))
         prepared.warnings += dict.fromkeys(map(not_applied, unapplied.values()))
@@ -110,6 +111,12 @@ async def _serialized(requests: Iterable[PreviewFilesRequest]) -> AsyncIterator[
 def _paths(release: WrittenRelease, in_volume: Iterable[bytes]) -> list[str]:
     is_single_file = bool(release.mounts[0].mount.volume_subpath)
     return ["" if is_single_file else os.fsdecode(path) for path in in_volume]
+
+
+def _warnings(release: WrittenRelease, answer: PreviewFilesResponse) -> Iterator[str]:
+    target = release.mounts[0].mount.target
+    if answer.databases:
+        yield sentences.live_databases(target, _paths(release, answer.databases))
 
 
 def _notes(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -> Iterator[str]:

@@ -590,3 +590,16 @@ def test_a_file_that_was_copied_back_and_committed_can_be_edited(world, later):
     world.write(later)
     world.up(laptop.edit({"conf": "edited"}))
     assert world.files() == {"conf": "edited", **later}
+
+
+@pytest.mark.parametrize("written", [{"db": f"{DATABASE}orders"}, {"db-wal": "orders"}])
+def test_a_database_that_a_container_has_changed_is_no_problem_and_needs_its_path(world, written):
+    laptop = world.checkout("laptop", {"db": DATABASE, "code": "v1"}, ["db*"])
+    world.up(laptop)
+    world.write(written)
+    assert "/app/db" in world.up(laptop.edit({"db": f"{DATABASE}trial"})).warnings[0]
+    assert not problems(world)
+    world.up(laptop, overwrite_files="*")
+    assert world.files() == {"db": DATABASE, "code": "v1", **written}
+    world.up(laptop, overwrite_files="/app/db")
+    assert world.files() == {"db": f"{DATABASE}trial", "code": "v1"}

@@ -184,11 +184,11 @@ def test_a_database_from_a_dump_gets_the_projects_settings_and_none_of_its_data(
     assert node.files() == loaded | {"server.conf": "closed", "other.conf": "of the image"}
 
 
-@pytest.mark.parametrize(("written", "sent"), [("db-wal", "db"), ("db", "db-wal")])
-def test_the_files_of_a_database_are_never_mixed(node, written, sent):
+@pytest.mark.parametrize(("written", "sent", "named"), [("db-wal", "db", ()), ("db", "db-wal", ("/app/db-wal",))])
+def test_the_files_of_a_database_are_never_mixed(node, written, sent, named):
     node.write(written, "rows")
     before = node.files()
-    assert node.start(PROJECT | {sent: "of a laptop"}, is_recorded=True) == (f"/app/{sent}",)
+    assert node.start(PROJECT | {sent: "of a laptop"}, is_recorded=True) == named
     assert node.files() == before
 
 

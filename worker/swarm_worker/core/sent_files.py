@@ -29,6 +29,7 @@ from swarm_api.spec._sent_files import (
     SentFiles,
     database_of,
     entry_digest,
+    file_digest,
     is_of_git,
     is_within,
     next_mode,
@@ -83,6 +84,7 @@ class Merge:
     records: dict[str, Record]  #: as they are once all is applied
     found: dict[str, str]  #: the paths to write or remove, each with the digest that the decision rests on
     not_applied: list[str]  #: the files to name to the user
+    databases: list[str]  #: not applied either, but no problem: a local run changes them, and nobody wants that sent
 
 
 def merge(
@@ -137,7 +139,9 @@ class _Merger:
         self._hold_back([*conflicts, *loaded], Fate.CONFLICT if is_loaded else Fate.HELD)
         records = {path: record for path in fates if (record := self._next_record(path)) is not None}
         found = {path: self._present(path) for path in fates if fates[path] in (Fate.APPLY, Fate.OVERWRITE)}
-        return Merge(fates, records, found, list(filter(self._is_named, fates)))
+        named = list(filter(self._is_named, fates))
+        not_applied = [path for path in named if not self._is_live_database(path)]
+        return Merge(fates, records, found, not_applied, list(filter(self._is_live_database, named)))
 
     # Each path by itself
 
@@ -213,6 +217,17 @@ class _Merger:
         is_ignored_database = present.startswith(SQLITE) and self._git_state(path) == IGNORED
         return old.is_written or present != old.digest or is_ignored_database
 
+    def _is_live_database(self, path: str) -> bool:
+        """Say whether the path belongs to an SQLite database that has rows of a container."""
+        database = self._database_of(path)
+        if database is None or not self._present(database).startswith(SQLITE):
+            return False
+        # A reader makes the file `-shm` too, and an empty journal.
+        with_rows = (member for member in self._with_journals(path) if member != f"{database}-shm")
+        return any(
+            self._present(member) not in (self._old(member).digest, file_digest(member, b"")) for member in with_rows
+        )
+
     def _find_writes(self, folder: str) -> bool:
         if folder in self._with_deletions or any(map(self._is_written, self._volume.files_below(folder))):
             return True
@@ -272,7 +287,7 @@ class _Merger:
         database = self._database_of(path) or path
         if self._is_uploaded(path) or (database not in self._digests and is_within(database, self._sent.left_out)):
             return False
-        if ALL_NAMED in self._overwrite and self._is_named(path):
+        if ALL_NAMED in self._overwrite and self._is_named(path) and not self._is_live_database(path):
             return True
         is_of_container_alone = path not in self._digests and self._fates[path] is Fate.UNCHANGED
         is_open = self._fates[path] is not Fate.APPLY and not is_of_container_alone

@@ -41,6 +41,7 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
         written = WrittenFolder(folder, read_list(folder), sent)
         decided = written.plan(request.overwrite)
     response = PreviewFilesResponse(not_applied=map(os.fsencode, decided.not_applied))
+    response.databases.extend(map(os.fsencode, decided.databases))
     for path, fate in decided.fates.items():
         found = written.before[path].digest if fate is Fate.KEPT else decided.found.get(path, ABSENT)
         if found in (ABSENT, FOLDER) or is_of_git(path):

@@ -20,6 +20,14 @@ def kept(target: str, paths: Iterable[str]) -> str:
     return f"The cluster keeps {names(target, paths)}, which this checkout lacks; --overwrite-files=PATH removes one."
 
 
+def live_databases(target: str, paths: Iterable[str]) -> str:
+    """Return the sentence for SQLite files that both sides have changed."""
+    return (
+        f"The cluster keeps its database {names(target, paths)}, which containers have changed. Only "
+        "--overwrite-files=PATH with that path sets it aside for yours."
+    )
+
+
 def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_written: bool) -> None:
     """Name the files that a release changes. What it removes from a written folder is for the node to say."""
     if release.changed:
