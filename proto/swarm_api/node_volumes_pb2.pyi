@@ -448,6 +448,7 @@ class PreviewFilesResponse(_message.Message):
     OVERWRITTEN_FIELD_NUMBER: _builtins.int
     KEPT_FIELD_NUMBER: _builtins.int
     DATABASES_FIELD_NUMBER: _builtins.int
+    REPLACED_IGNORED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
@@ -462,6 +463,10 @@ class PreviewFilesResponse(_message.Message):
     def databases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """not applied either: SQLite files that a container has changed"""
 
+    @_builtins.property
+    def replaced_ignored(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """ignored files that an earlier deploy has sent, and that get other content"""
+
     def __init__(
         self,
         *,
@@ -470,10 +475,11 @@ class PreviewFilesResponse(_message.Message):
         overwritten: _abc.Iterable[_builtins.bytes] | None = ...,
         kept: _abc.Iterable[_builtins.bytes] | None = ...,
         databases: _abc.Iterable[_builtins.bytes] | None = ...,
+        replaced_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "replaced_ignored", b"replaced_ignored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

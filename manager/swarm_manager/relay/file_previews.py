@@ -117,6 +117,8 @@ def _warnings(release: WrittenRelease, answer: PreviewFilesResponse) -> Iterator
     target = release.mounts[0].mount.target
     if answer.databases:
         yield sentences.live_databases(target, _paths(release, answer.databases))
+    if answer.replaced_ignored and not release.files.facts.is_sole:
+        yield sentences.replaced_ignored(target, _paths(release, answer.replaced_ignored))
 
 
 def _notes(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -> Iterator[str]:

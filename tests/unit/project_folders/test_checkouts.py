@@ -603,3 +603,13 @@ def test_a_database_that_a_container_has_changed_is_no_problem_and_needs_its_pat
     assert world.files() == {"db": DATABASE, "code": "v1", **written}
     world.up(laptop, overwrite_files="/app/db")
     assert world.files() == {"db": f"{DATABASE}trial", "code": "v1"}
+
+
+@written_or_not
+def test_an_ignored_file_that_replaces_another_checkouts_is_named(world, written):
+    laptop = world.checkout("laptop", {"code": "v1", "local": "first"}, ["local"])
+    world.up(laptop)
+    world.write(written)
+    assert not world.up(laptop.edit({"local": "login"})).warnings
+    (warning,) = world.up(world.checkout("colleague", {"code": "v2", "local": "no login"}, ["local"])).warnings
+    assert "ignored /app/local, " in warning

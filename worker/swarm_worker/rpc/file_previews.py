@@ -52,4 +52,6 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
             response.removed.append(os.fsencode(path))
         elif fate is Fate.OVERWRITE:
             response.overwritten.append(os.fsencode(path))
+        elif sent.is_ignored(path):
+            response.replaced_ignored.append(os.fsencode(path))
     return response

@@ -46,6 +46,7 @@ class NextFiles:
     files: SentFiles
     is_new: bool = True  #: otherwise the deployed release will do, and nothing restarts
     changed: list[str] = field(default_factory=list)
+    replaced_ignored: list[str] = field(default_factory=list)  #: those of them that had other content, and are ignored
     removed: list[str] = field(default_factory=list)
     removed_untracked: list[str] = field(default_factory=list)  #: those of them that git cannot bring back
     kept: list[str] = field(default_factory=list)  #: the checkout lacks them
@@ -106,6 +107,7 @@ class _Successor:
             SentFiles(entries, self._with_earlier_uploads()),
             is_new=bool(differing or self._new_uploads),
             changed=self._files_among(path for path in differing if path in entries),
+            replaced_ignored=self._files_among(filter(self._replaces_ignored, differing)),
             removed=removed,
             removed_untracked=[path for path in removed if self._is_only_here(path)],
             kept=self._files_among(filter(entries.__contains__, kept)),
@@ -235,6 +237,11 @@ class _Successor:
         if is_of_0_5 and new.link_target:
             return old.data != new.data
         return _content(old) != _content(new) or {old.git, new.git} == {TRACKED, IGNORED}
+
+    def _replaces_ignored(self, path: str) -> bool:
+        if path not in self._old or path not in self._sent.entries:
+            return False
+        return self._sent.is_ignored(path) and _content(self._old[path]) != _content(self._entries.get(path))
 
     def _is_only_here(self, path: str) -> bool:
         state = self._state(path)

@@ -28,6 +28,14 @@ def live_databases(target: str, paths: Iterable[str]) -> str:
     )
 
 
+def replaced_ignored(target: str, paths: Iterable[str]) -> str:
+    """Return the sentence for ignored files of a stack that several checkouts deploy."""
+    return (
+        f"This checkout has its own versions of the ignored {names(target, paths)}, so the deploy replaces them. If "
+        "those of another checkout were right, 'swarm-cli rollback' brings them back."
+    )
+
+
 def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_written: bool) -> None:
     """Name the files that a release changes. What it removes from a written folder is for the node to say."""
     if release.changed:
@@ -39,6 +47,8 @@ def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_writ
             f"This checkout lacks {names(target, release.removed_untracked)}, so the deploy removes them. If they are "
             "the data of another checkout, 'swarm-cli rollback' brings them back."
         )
+    if release.replaced_ignored and not (is_written or release.files.facts.is_sole):
+        findings.warnings.append(replaced_ignored(target, release.replaced_ignored))
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
         findings.notes.append(kept(target, lacking))
     if release.not_applied:
