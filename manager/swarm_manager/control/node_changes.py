@@ -22,7 +22,13 @@ from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
-from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
+from swarm_manager.core.node_changes.impact import (
+    NodeChanges,
+    describe_outage,
+    describe_scratch,
+    describe_stranded,
+    impact,
+)
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.orchestrate.workloads.one_shots import cut_short
 from swarm_manager.core.state.snapshot import View
@@ -46,7 +52,8 @@ class NodeChangeRpcs(ServicerBase):
         changes |= {find(view, NODE, name).id: None for name in request.removals}
         found, is_visible = impact(view, changes), sees(view)
         refusals = blockers(view, changes, is_visible)
-        stranded = (describe_stranded(view, stranded, is_visible) for stranded in found.stranded)
+        stranded = [describe_stranded(view, stranded, is_visible) for stranded in found.stranded]
+        stranded += (describe_scratch(view, left, is_visible) for left in found.scratch)
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),

@@ -57,6 +57,7 @@ class Impact(NamedTuple):
     outages: list[Outage]
     moving: list[Task]  #: other nodes take them over
     stopping: list[Task]  #: they are global, or among the outages
+    scratch: list[Stranded]  #: its services go on without it
 
 
 def impact(view: View, changes: NodeChanges) -> Impact:
@@ -68,7 +69,8 @@ def impact(view: View, changes: NodeChanges) -> Impact:
         else:
             after.put(NODE.number, node)
     evicted = _evicted(view, after, changes)
-    found = Impact(list(_stranded(view, after, changes)), list(_outages(view, after, changes, evicted)), [], [])
+    outages = list(_outages(view, after, changes, evicted))
+    found = Impact(list(_stranded(view, after, changes)), outages, [], [], list(_scratch(view, after, changes)))
     without_node = {task.id for outage in found.outages for task in outage.tasks}
     for task in chain.from_iterable(evicted.values()):
         stops = task.id in without_node or is_on_every_node(view.services[task.service_id].spec)
@@ -89,6 +91,15 @@ def describe_stranded(view: View, stranded: Stranded, sees: _Sees = lambda _: Tr
     if services := ", ".join(map(name_of, filter(sees, stranded.services))):
         return f"{stays}, and {services} cannot start without it."
     return f"{stays}, out of reach."
+
+
+def describe_scratch(view: View, left: Stranded, sees: _Sees = lambda _: True) -> str:
+    """Word a warning, with the names that its reader may see."""
+    return (
+        f"{_named('folder', left.volume, sees)} counts as scratch, so its files stay behind on "
+        f"{view.name_of_node(left.node_id)}, and its tasks start without them. To keep the tasks with these files, "
+        "give the mount 'x-any-node: false'."
+    )
 
 
 def describe_outage(outage: Outage, sees: _Sees = lambda _: True) -> str:
@@ -114,6 +125,14 @@ def _stranded(view: View, after: View, changes: NodeChanges) -> Iterator[Strande
                 ]
                 if waiting or changes[copy.node_id] is None:
                     yield Stranded(volume, copy.node_id, waiting)
+
+
+def _scratch(view: View, after: View, changes: NodeChanges) -> Iterator[Stranded]:
+    for volume in sorted(view.volumes.values(), key=name_of):
+        for copy in (copy for copy in volume.data if copy.node_id in changes and holds_data(copy)):
+            is_left_now = is_left_behind(after, volume, copy) and not is_left_behind(view, volume, copy)
+            if is_left_now and (users := list(_users(view, volume, copy))):
+                yield Stranded(volume, copy.node_id, users)
 
 
 def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:

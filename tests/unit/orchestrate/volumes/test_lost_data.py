@@ -24,6 +24,7 @@ from swarm_manager.core.backups.restarts import awaited_task
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
+from swarm_manager.core.node_changes.impact import describe_scratch, impact
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
@@ -360,6 +361,18 @@ def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: st
     assert elsewhere == ([["/srv/db"]] if is_temporary else [])
     assert any(cluster.n1.files("/srv/db").iterdir())
     assert [copy.node_id for copy in cluster.volume().data] == (["n2"] if is_temporary else ["n1"])
+
+
+@pytest.mark.parametrize("is_temporary", [False, True])
+def test_a_drain_names_the_scratch_folder_that_it_leaves_behind(tmp_path: Path, is_temporary: bool) -> None:
+    cluster = Machines(tmp_path, "0.6")
+    cluster.n1.is_temporary = is_temporary
+    cluster.up("/srv/db")
+    cluster.join("n2")
+    drained = copy_of(cluster.snapshot.nodes["n1"])
+    drained.spec.availability = NODE_AVAILABILITY_DRAIN
+    said = [describe_scratch(cluster.snapshot, left) for left in impact(cluster.snapshot, {"n1": drained}).scratch]
+    assert [text.partition(",")[0] for text in said] == (["Folder /srv/db counts as scratch"] if is_temporary else [])
 
 
 def test_replicas_with_a_scratch_folder_start_first_in_a_drain(tmp_path: Path) -> None:
