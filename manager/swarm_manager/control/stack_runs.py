@@ -29,7 +29,7 @@ from swarm_manager.control.references import users_of
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import record_folder
 from swarm_manager.control.versions import side_version
-from swarm_manager.core.orchestrate.dependencies.conditions import is_failing
+from swarm_manager.core.orchestrate.dependencies.conditions import is_active, is_failing
 from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
 from swarm_manager.core.state.members import members_of
@@ -68,7 +68,8 @@ def _is_ready(view: View, need: ServiceDependency, running: dict[str, Service]) 
     """Any release will do, because the command does not deploy one."""
     if need.service not in running or need.condition == need.CONDITION_COMPLETED:
         return False
-    return any(map(is_healthy, view.tasks_of_service(running[need.service].id).values()))
+    tasks = view.tasks_of_service(running[need.service].id).values()
+    return any(is_healthy(task) and is_active(view, task) for task in tasks)
 
 
 class RunDeployment(Deployment):

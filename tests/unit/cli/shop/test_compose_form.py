@@ -270,6 +270,15 @@ def test_run_starts_a_dependency_without_restarting_those_that_follow_it(shop, i
     assert task_ids(shop, "web") != web
 
 
+def test_run_takes_no_dependency_on_a_lost_node_for_ready(shop):
+    db = {"image": "db:1", "volumes": ["data:/data"], "deploy": {"placement": {"constraints": ["node.hostname == n3"]}}}
+    write(top={"volumes": {"data": {}}}, db=db, web={"image": "app:1", "depends_on": ["db"]})
+    shop.must("compose up -d")
+    on_loop(shop.write_data)
+    shop.cluster.lose_node("n3")
+    assert "its dependency shop_db has failed" in shop.run("compose run web ls").err
+
+
 def test_run_fails_if_no_node_fits(shop):
     write(web={"image": "app:1", "deploy": {"placement": {"constraints": ["node.hostname == none"]}}})
     assert "No suitable node" in shop.run("compose run web ls").err
