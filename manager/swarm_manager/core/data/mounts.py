@@ -9,7 +9,7 @@ from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.validation_container import VOLUME_NAME
-from swarm_api.spec.written_data import is_local, is_of_one_task, written_data
+from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import Mount
 
@@ -68,7 +68,12 @@ def has_local_volumes(spec: TaskSpec) -> bool:
 
 def has_local_data(spec: TaskSpec) -> bool:
     """Say whether the task has local volumes, or writes a folder of its node."""
-    return has_local_volumes(spec) or bool(written_data(spec))
+    return has_local_volumes(spec) or any(map(writes_kept_folder, spec.container.mounts))
+
+
+def writes_kept_folder(mount: Mount) -> bool:
+    """Say whether what a task writes through this bind may come to hold it on its node."""
+    return bool(kept_folder(mount)) and writes_folder(mount)
 
 
 def local_volumes(task: Task, node: Node) -> list[str]:

@@ -64,10 +64,6 @@ ROWS = {
 #: The cells that are still wrong.
 WRONG = {
     ("test_a_drain", "node folder"),
-    ("test_a_drain", "any node's folder"),
-    ("test_a_drain", "any node's written folder"),
-    ("test_a_drain", "program"),
-    ("test_a_drain", "updated program"),
     ("test_a_node_that_returns_before_the_replacements_work", "any node's folder"),
     ("test_a_node_that_returns_before_the_replacements_work", "any node's written folder"),
     ("test_a_node_that_returns_before_the_replacements_work", "program"),
@@ -78,10 +74,6 @@ WRONG = {
     ("test_a_bad_release", "any node's written folder"),
     ("test_a_bad_release", "program"),
     ("test_a_bad_release", "updated program"),
-    ("test_scaling", "any node's folder"),
-    ("test_scaling", "any node's written folder"),
-    ("test_scaling", "program"),
-    ("test_scaling", "updated program"),
 }
 
 
