@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 import pytest
 from swarm_api.objects_pb2 import Config
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_FAILED, Mount
 from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.status import merge_reports, node_seen
@@ -63,7 +64,6 @@ ROWS = {
 
 #: The cells that are still wrong.
 WRONG = {
-    ("test_a_drain", "node folder"),
     ("test_a_node_that_returns_before_the_replacements_work", "any node's folder"),
     ("test_a_node_that_returns_before_the_replacements_work", "any node's written folder"),
     ("test_a_node_that_returns_before_the_replacements_work", "program"),
@@ -89,9 +89,10 @@ def replicas(request):
     return request.param
 
 
-def running_on_n1(row, replicas):
+def running_on_n1(row, replicas, **fields):
     """Return a cluster whose replicas all run on n1, while n2 is free."""
     cluster, spec = SimulatedCluster("n1"), service_spec("web", replicas=replicas)
+    spec.MergeFrom(ServiceSpec(**fields))
     spec.task.container.mounts.extend([row.mount] if row.mount else [])
     if row.mount == PROJECT_FOLDER:
         cluster.put(Config(id="files", spec={"annotations": {"name": "files"}}))
@@ -130,6 +131,15 @@ def test_a_drain(row, replicas):
     fewest = fewest_during_drain(cluster)
     assert cluster.nodes_of("web") == ([] if row.stays else ["n2"] * replicas)
     assert fewest == (0 if row.stays or replicas == 1 else replicas)
+
+
+@pytest.mark.parametrize(
+    ("mount", "replicas", "fewest"),
+    [(bind("/mnt/db"), 1, 0), (bind("/mnt/db-{{.Task.Slot}}"), 3, 0), (bind("/mnt/uploads"), 3, 3), (LOGS, 1, 1)],
+)
+def test_a_move_adds_no_writer_to_a_folder_that_may_be_on_a_file_server(mount, replicas, fewest):
+    cluster = running_on_n1(Row(mount), replicas, update={"order": "ORDER_START_FIRST"})
+    assert fewest_during_drain(cluster) == fewest
 
 
 def test_a_lost_node(row, replicas):

@@ -18,6 +18,8 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_manager.core.data.mounts import writes_kept_folder
+from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.data.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked
@@ -358,6 +360,10 @@ def order_of_moving(reconciler: ServiceReconciler, from_node_id: str) -> UpdateC
     """
     spec = reconciler.service.spec
     if reconciler.has_lasting_data_on(from_node_id) or names_an_address(spec.task):
+        return UpdateConfig.ORDER_STOP_FIRST
+    # A folder that holds no task may lie on a file server, where only replicas that share it anyway may overlap.
+    folders = filter(writes_kept_folder, without_scratch(reconciler.txn, spec.task, from_node_id).container.mounts)
+    if any(spec.replicated.replicas == 1 or "{{" in mount.source for mount in folders):
         return UpdateConfig.ORDER_STOP_FIRST
     may_overlap = spec.replicated.replicas > 1 and not stops_on_disconnect(spec.task)
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or may_overlap:
