@@ -76,6 +76,11 @@ def writes_kept_folder(mount: Mount) -> bool:
     return bool(kept_folder(mount)) and writes_folder(mount)
 
 
+def writes_copy(mount: Mount) -> bool:
+    """Say whether a task writes local data through this mount."""
+    return writes_kept_folder(mount) or (is_local(mount) and not mount.read_only)
+
+
 def local_volumes(task: Task, node: Node) -> list[str]:
     """The names of these volumes on a node."""
     return [mount.source for mount in local_mounts(task, node)]

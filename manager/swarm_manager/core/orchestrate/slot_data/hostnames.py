@@ -27,7 +27,8 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.data.claims import Claim, claim_of, has_claim, parse_claim
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.orchestrate.slot_data.written_copies import replace_copy, writes_copy, written_copies
+from swarm_manager.core.data.mounts import writes_copy
+from swarm_manager.core.orchestrate.slot_data.written_copies import replace_copy, written_copies
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, has_started, is_live

@@ -6,11 +6,10 @@ from typing import NamedTuple
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.spec.written_data import is_local
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.data.copies import Copy, copy_on
-from swarm_manager.core.data.mounts import kept_folder, writes_folder
+from swarm_manager.core.data.mounts import kept_folder, writes_copy
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -23,13 +22,6 @@ class WrittenCopy(NamedTuple):
     mount: Mount
     volume: Volume
     copy: Copy
-
-
-def writes_copy(mount: Mount) -> bool:
-    """Say whether a task writes local data through this mount."""
-    if mount.type == Mount.TYPE_BIND:
-        return bool(kept_folder(mount)) and writes_folder(mount)
-    return is_local(mount) and not mount.read_only
 
 
 def written_copies(view: View, task: Task, node_id: str) -> Iterator[WrittenCopy]:
