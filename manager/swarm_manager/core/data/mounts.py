@@ -6,6 +6,7 @@
 import re
 
 from swarm_api.objects_pb2 import Node, Task
+from swarm_api.spec._mount_kinds import is_program
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.validation_container import VOLUME_NAME
@@ -15,10 +16,6 @@ from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.data.template_values import values_on
 
-#: Programs and the engine's files, which people bind without `ro` although they only read them.
-_OF_THE_SYSTEM = re.compile(
-    r"(/usr|/usr/local)?/(s?bin|lib|lib64|libexec)(/.*)?|/(boot|usr|etc/os-release|var/lib/docker(/containers|/volumes)?)"
-)
 _SOCKET_OR_DEVICE = re.compile(r"(?!/run/docker\.sock$)(/(run|dev)/.+|.+\.sock)")
 
 
@@ -38,7 +35,7 @@ def kept_folder(mount: Mount) -> str:
 def writes_folder(mount: Mount) -> bool:
     """Say whether a task may keep data through this bind."""
     path = data_folder(mount)
-    return bool(path) and not mount.read_only and not _OF_THE_SYSTEM.fullmatch(path)
+    return bool(path) and not mount.read_only and not is_program(mount)
 
 
 def makes_folder(mount: Mount) -> bool:

@@ -7,6 +7,7 @@ task's process ends.
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec._first_start import may_get_data, works_on_local_data
+from swarm_api.spec._mount_kinds import is_program
 from swarm_api.spec.written_data import is_local, is_of_one_task, written_data
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_STARTING
@@ -64,4 +65,6 @@ def _must_end_first(task: Task) -> bool:
     if any(map(is_local, writable)) or works_on_local_data(task, container):
         return True
     may_run = task.status.state >= TASK_STATE_STARTING and not container.exited
-    return may_run and (task.of_job or any(mount.source for mount in writable))  # as on a file server
+    return may_run and (
+        task.of_job or any(mount.source and not is_program(mount) for mount in writable)
+    )  # as on a file server

@@ -64,8 +64,6 @@ ROWS = {
 
 #: The cells that are still wrong.
 WRONG = {
-    ("test_a_silent_engine", "program"),
-    ("test_a_silent_engine", "updated program"),
     ("test_a_bad_release", "any node's folder"),
     ("test_a_bad_release", "any node's written folder"),
     ("test_a_bad_release", "program"),
