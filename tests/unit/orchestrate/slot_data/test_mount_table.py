@@ -62,19 +62,9 @@ ROWS = {
     "system path": Row(bind("/run/app")),
 }
 
-#: The cells that are still wrong.
-WRONG = {
-    ("test_a_bad_release", "any node's folder"),
-    ("test_a_bad_release", "any node's written folder"),
-    ("test_a_bad_release", "program"),
-    ("test_a_bad_release", "updated program"),
-}
-
 
 @pytest.fixture(params=ROWS)
 def row(request):
-    if (request.node.originalname, request.param) in WRONG:
-        request.applymarker(pytest.mark.xfail)
     return ROWS[request.param]
 
 

@@ -14,6 +14,7 @@ from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING, Mount
 
+from swarm_manager.core.data.mounts import writes_copy
 from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
@@ -54,7 +55,7 @@ def new_fallback(view: View, service: Service, release: bytes, data: str, new: T
         one.has_tracked_files for one in changed
     )
     folders = set(map(folder_of_mount, changed))
-    written = {data, *written_data(new)}
+    written = {data, *written_data(TaskSpec(container={"mounts": filter(writes_copy, new.container.mounts)}))}
     other_data = {name for name in written if (folder_of_volume(name) or name) not in folders}
     runs_on_in_other_slots = service.spec.replicated.replicas > 1
     has_other_data = data in other_data or common_data(other_data, written_data(old))
