@@ -13,8 +13,9 @@ from swarm_api.kinds import VOLUME, Stored, name_of
 from swarm_api.namespaces import is_in, namespace_of
 from swarm_api.objects_pb2 import Cluster, Service, Stack, Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.modes import is_on_every_node
-from swarm_api.spec.written_data import is_local, written_data
+from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import NamespaceQuota, ServiceSpec, VolumeSpec
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import Annotations
@@ -182,7 +183,7 @@ def _coming_records(view: View, objects: Sequence[Stored]) -> list[Volume]:
 
 def _recorded_data(view: View, spec: ServiceSpec) -> set[str]:
     """Return the spec's local volumes and, if it may have backups, the folders that it writes."""
-    volumes = {mount.source for mount in spec.task.container.mounts if is_local(mount)}
+    volumes = {mount.source for mount in spec.task.container.mounts if kind_of(mount) is MountKind.VOLUME}
     may_have_backups = bool(spec.backups) or (view.cluster or Cluster()).spec.HasField("backup")
     return volumes.union(written_data(spec.task)) if may_have_backups else volumes
 

@@ -16,9 +16,9 @@ from swarm_api.node_volumes_pb2 import (
     MountSources,
 )
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_container import VOLUME_NAME
-from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import FoundData, Mount
 
@@ -138,7 +138,8 @@ def _question(
         for mount, _ in with_new_settings(view, spec):
             if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
                 volumes.add(mount.source)
-                node_ids.update(nodes_of_volume(view, mount.source) if is_local(mount) else view.nodes)
+                is_on_one_node = kind_of(mount) is MountKind.VOLUME
+                node_ids.update(nodes_of_volume(view, mount.source) if is_on_one_node else view.nodes)
     if len(paths) > MAX_FOLDERS:
         raise RefusedError(f"A deploy can bind at most {MAX_FOLDERS} folders of nodes; split the stack.")
     if any(spec.task.HasField("standalone") for spec in specs):

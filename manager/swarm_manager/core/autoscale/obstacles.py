@@ -4,15 +4,15 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.written_data import describe_data, is_local
+from swarm_api.spec.written_data import describe_data
 
 from swarm_manager.core.autoscale.rules import TOLERANCE
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, folder_copies_by_age, records_of
 from swarm_manager.core.data.folders import holds_slots
 from swarm_manager.core.data.inherited_mounts import kept_for, mount_over
-from swarm_manager.core.data.mounts import kept_folder, writes_folder
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.snapshot import View
 
@@ -36,11 +36,11 @@ def cores_below_target(view: View, service: Service) -> float | None:
 def _local_data(view: View, service: Service) -> Iterator[str]:
     container = service.spec.task.container
     for mount in container.mounts:
-        if is_local(mount):
+        if kind_of(mount) is MountKind.VOLUME:
             yield describe_data(mount.source)
         elif mount.project_folder and folder_copies_by_age(view, mount.project_folder):
             yield describe_data(mount.target)
-        elif kept_folder(mount) and writes_folder(mount):
+        elif writable([mount], MountKind.NODE_FOLDER):
             copies = (copy for folder in records_of(view, mount) for copy in folder.data)
             if any(_has_data_of(copy, name_of(service)) for copy in copies):
                 yield describe_data(mount.source)

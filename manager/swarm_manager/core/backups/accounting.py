@@ -9,7 +9,7 @@ from swarm_api.backup_restores_pb2 import RestoreBackupsResponse
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.written_data import is_local
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.states import is_wanted
 
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data
@@ -78,7 +78,8 @@ def _needs(view: View, task: Task, covered: Covered) -> bool:
     if covered.volume.HasField("anonymous"):  # the image's own volumes are not among the mounts
         return task.service_annotations.name in services_of(covered.copy)
     for mount in task.spec.container.mounts:
-        needed = needed_copies(view, task, mount) if is_local(mount) else folder_copies(view, task, mount)
+        is_volume = kind_of(mount) is MountKind.VOLUME
+        needed = needed_copies(view, task, mount) if is_volume else folder_copies(view, task, mount)
         if any(name == name_of(covered.volume) and copy.node_id == covered.copy.node_id for name, copy in needed):
             return True
     return False

@@ -14,10 +14,11 @@ from swarm_api.node_claims import machine_hostname
 from swarm_api.node_restores_pb2 import DumpLoader
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._mount_kinds import MountKind, of_kind
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import TemplateError, expand_container
-from swarm_api.spec.written_data import is_of_one_task, written_data
+from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_STATE_READY
@@ -110,7 +111,7 @@ def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
         return None
     task = _task(view, service, covered, node)
     spec = copy_of(task.spec)
-    for mount in filter(is_of_one_task, task.spec.container.mounts):
+    for mount in of_kind(task.spec.container.mounts, MountKind.OF_ONE_TASK):
         spec.container.mounts.remove(mount)
     with suppress(TemplateError):  # the node says what is wrong
         spec.container.CopyFrom(expand_container(spec.container, values_on(task, node)))

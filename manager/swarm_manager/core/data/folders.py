@@ -22,7 +22,7 @@ from swarm_api.types_pb2 import PATH_KIND_LOCAL, PATH_KIND_SHARED, PATH_KIND_UNK
 
 from swarm_manager.core.data.claims import Claim, claims_on, drop_claims, has_claim, services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copies_of, is_of_machine, records_of
-from swarm_manager.core.data.mounts import kept_folder, machine_paths, makes_folder
+from swarm_manager.core.data.mounts import bound_path, machine_paths, makes_folder
 from swarm_manager.core.data.replaced_folders import is_scratch
 from swarm_manager.core.data.silent_engines import has_lost_engine
 from swarm_manager.core.state.derived import Lookup
@@ -111,7 +111,7 @@ def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterato
 
 
 def _copies_of_slot(view: View, mount: Mount, claim: Claim) -> list[tuple[str, Copy]]:
-    if not (path := kept_folder(mount)):
+    if not (path := bound_path(mount)):
         return []
     own = _claimed_copies(view, records_of(view, mount), claim)
     return own or _claimed_copies(view, written_relatives(view, path, claim.service), claim)
@@ -156,7 +156,7 @@ def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
 
 def _placed_copies(view: View, service: str, mount: Mount) -> list[Copy]:
     """Return the copies of the mount's folder on which the service was placed."""
-    folder = view.named(VOLUME, kept_folder(mount))
+    folder = view.named(VOLUME, bound_path(mount))
     if folder is None:
         return []
     copies = [copy for copy in _holding_copies(view, folder) if has_claim(copy, Claim(service))]

@@ -3,12 +3,11 @@
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Node, Service, Task
+from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.spec.written_data import is_of_one_task
 from swarm_api.states import is_standalone
 
-from swarm_manager.core.data.mounts import writes_folder
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.state.earlier_services import is_of_0_4
@@ -42,7 +41,7 @@ def pin_policies(view: View, service: Service) -> dict[str, Keeping]:
     is_default = not (is_standalone(service) or is_of_0_4(view, service))
     found: dict[str, Keeping] = {}
     for mount in spec.task.container.mounts:
-        if (path := data_folder(mount)) and not is_of_one_task(mount):
+        if (path := data_folder(mount)) and kind_of(mount) is not MountKind.OF_ONE_TASK:
             has_backups = "{{" not in path and stated.get(mount.target, has_default and not mount.read_only)
             once_written = is_default and stated.get(mount.target, True)
             if mount.HasField("bind_any_node"):
@@ -60,7 +59,8 @@ def writes_of(view: View, task: Task) -> list[Write]:
     """Return the data folders in which the task has written, by the report of its node."""
     reported = task.status.container.written_binds
     found = []
-    for mount in filter(writes_folder, task.spec.container.mounts) if reported else ():
+    mounts = task.spec.container.mounts if reported else ()
+    for mount in writable(mounts, MountKind.NODE_FOLDER, MountKind.ANY_NODE_FOLDER):
         if (target := canonical(mount.target)) in reported:
             node = view.nodes.get(task.node_id) or Node(id=task.node_id)
             try:

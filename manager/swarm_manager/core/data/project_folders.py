@@ -131,11 +131,6 @@ def _files_of(service: Service, folder: Mount) -> set[str]:
     }
 
 
-def has_written_folders(view: View, service: Service) -> bool:
-    """Say whether a folder of the project that the service mounts has been written."""
-    return any(folder_copies_by_age(view, mount.project_folder) for mount in open_folders(service.spec.task.container))
-
-
 def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
     """Return where the other services of the task's folders run, if data may come to hold both apart."""
     folders = {mount.project_folder for mount in open_folders(task.spec.container)}

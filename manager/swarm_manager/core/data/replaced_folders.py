@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec._mount_kinds import MountKind, writable
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.spec.written_data import NO_IDENTITY
@@ -19,7 +20,7 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, FoundData, Moun
 
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import Copy, copy_on, holds_data
-from swarm_manager.core.data.mounts import kept_folder, makes_folder, writes_folder
+from swarm_manager.core.data.mounts import bound_path, makes_folder
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -29,8 +30,8 @@ def writable_mounts(view: View, folder: Volume, copy: Copy) -> Iterator[tuple[Se
     path = name_of(folder)
     services = (view.named(SERVICE, name) for name in sorted(services_of(copy)))
     for service in filter(None, services):
-        for mount in filter(writes_folder, service.spec.task.container.mounts):
-            source = kept_folder(mount)
+        for mount in writable(service.spec.task.container.mounts, MountKind.NODE_FOLDER):
+            source = bound_path(mount)
             if path == source or fnmatchcase(path, as_pattern(source)):
                 yield service, mount
 

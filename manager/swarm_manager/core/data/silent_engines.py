@@ -6,12 +6,11 @@ task's process ends.
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._disconnect import stops_on_disconnect
-from swarm_api.spec._first_start import may_get_data, works_on_local_data
-from swarm_api.spec._mount_kinds import is_program
-from swarm_api.spec.written_data import is_local, is_of_one_task, written_data
+from swarm_api.spec.written_data import written_data
 from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_STARTING
+from swarm_api.types_pb2 import NODE_STATE_READY
 
+from swarm_manager.core.data.overlap import may_overlap_without_engine, may_still_run
 from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.state.objects import copy_of, is_serving, names_an_address
 from swarm_manager.core.state.snapshot import View
@@ -58,13 +57,6 @@ def _without_scratch(view: View, task: Task) -> Task:
 
 def _must_end_first(task: Task) -> bool:
     """Say whether the task has something that a successor cannot have at the same time."""
-    container = task.status.container
     if is_standalone(task) or stops_on_disconnect(task.spec) or names_an_address(task.spec):
         return True
-    writable = [mount for mount in task.spec.container.mounts if may_get_data(mount) and not is_of_one_task(mount)]
-    if any(map(is_local, writable)) or works_on_local_data(task, container):
-        return True
-    may_run = task.status.state >= TASK_STATE_STARTING and not container.exited
-    return may_run and (
-        task.of_job or any(mount.source and not is_program(mount) for mount in writable)
-    )  # as on a file server
+    return (task.of_job and may_still_run(task)) or not may_overlap_without_engine(task)

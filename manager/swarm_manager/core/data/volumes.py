@@ -17,12 +17,12 @@ from itertools import islice
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
+from swarm_api.spec._mount_kinds import MountKind, kind_of, of_kind
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.spec.written_data import is_local
 from swarm_api.states import is_moving, is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
 
@@ -78,7 +78,7 @@ def _task_under_former_name(view: View, task: Task) -> Task | None:
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume that decides where the task may run, with the nodes that have its data."""
-    mounts = list(filter(is_local, task.spec.container.mounts))
+    mounts = of_kind(task.spec.container.mounts, MountKind.VOLUME)
     for mount in mounts:
         if needed := needed_copies(view, task, mount) if task.slot else _shared_copies(view, task, mount):
             names = {name for name, _ in needed}
@@ -218,7 +218,8 @@ def closed_nodes(volume: Volume) -> frozenset[str]:
 def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume of the task that has `closed_nodes`, with these."""
     for mount in task.spec.container.mounts:
-        names = _possible_names(view, task, mount.source) if is_local(mount) else {data_folder(mount)}
+        is_volume = kind_of(mount) is MountKind.VOLUME
+        names = _possible_names(view, task, mount.source) if is_volume else {data_folder(mount)}
         for name in sorted(names):
             if (volume := view.named(VOLUME, name)) is not None and (closed := closed_nodes(volume)):
                 yield name, closed
@@ -227,7 +228,8 @@ def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
 def nodes_blocked_for(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Yield each volume and folder of the task that is missing or occupied somewhere, with these nodes."""
     for mount in task.spec.container.mounts:
-        copies = _named_copies(view, task, mount) if is_local(mount) else folder_copies(view, task, mount)
+        is_volume = kind_of(mount) is MountKind.VOLUME
+        copies = _named_copies(view, task, mount) if is_volume else folder_copies(view, task, mount)
         if blocked := frozenset(copy.node_id for _, copy in copies if copy.state in BLOCKED):
             yield mount.source, blocked
 
@@ -259,7 +261,7 @@ def _mounted_with(view: View, names: set[str]) -> set[str]:
     """These volumes, those that a service mounts together with one of them, and so on."""
     specs = (one.spec for one in view.services.values() if len(one.spec.task.container.mounts) > 1)
     groups = [
-        {mount.source for mount in spec.task.container.mounts if is_local(mount)}
+        {mount.source for mount in spec.task.container.mounts if kind_of(mount) is MountKind.VOLUME}
         for spec in specs
         if not is_on_every_node(spec)
     ]

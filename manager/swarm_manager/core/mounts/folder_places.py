@@ -21,10 +21,10 @@ from itertools import product
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_left, is_folder
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
@@ -37,7 +37,7 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of, records_named
 from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie, written_relatives
-from swarm_manager.core.data.mounts import bound_paths, kept_folder, made_paths
+from swarm_manager.core.data.mounts import bound_path, bound_paths, made_paths
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
@@ -109,7 +109,7 @@ def ties_out_of_reach(view: View, service: Service) -> Iterator[tuple[str, str]]
     if is_on_every_node(service.spec) or (old is not None and old.spec.task.placement == service.spec.task.placement):
         return
     rules = NodeRules(service)
-    paths = set(filter(None, map(kept_folder, service.spec.task.container.mounts)))
+    paths = set(filter(None, map(bound_path, service.spec.task.container.mounts)))
     records = [folder for path in paths for folder in records_named(view, path)]
     records += [folder for path in paths for folder in written_relatives(view, path, name_of(service))]
     for path in sorted(set(map(name_of, records))):
@@ -160,7 +160,7 @@ def _groups(services: Sequence[Service]) -> Iterator[list[Service]]:
 
 def _ties(spec: ServiceSpec, paths: set[str]) -> set[str]:
     folders = {parent for path in folders_to_place(spec) for parent in with_parents(path) if parent in paths}
-    volumes = {mount.source for mount in spec.task.container.mounts if is_local(mount)}
+    volumes = {mount.source for mount in spec.task.container.mounts if kind_of(mount) is MountKind.VOLUME}
     return {*folders, *volumes, f"network of {shared_service(spec.task) or spec.annotations.name}"}
 
 

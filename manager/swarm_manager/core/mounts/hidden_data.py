@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import canonical, data_folder, with_parents
 from swarm_api.spec.project_folders import is_volume_for
-from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
@@ -97,7 +97,7 @@ def data_left_behind(
         canonical(mount.target): (name, mount.source)
         for name, container in sorted(leaving.items())
         for mount in _mounts_of(name, container)
-        if is_local(mount) and mount.source not in mounted and has_data(view, mount)
+        if kind_of(mount) is MountKind.VOLUME and mount.source not in mounted and has_data(view, mount)
     }
     for name, container in staying.items():
         if view.named(SERVICE, name) is not None:
@@ -128,11 +128,11 @@ def _holds_data(view: View, service: str, mount: Mount) -> bool:
         return is_for_data and may_have_run(view, service)
     if mount.project_folder:
         return has_data(view, mount)
-    if mount.type != Mount.TYPE_VOLUME or not mount.source or is_of_one_task(mount):
+    if kind_of(mount) not in (MountKind.VOLUME, MountKind.REMOTE_VOLUME):
         return False
     if mount.volume_driver_opts.get("type") == "tmpfs":
         return False
-    return has_data(view, mount) if is_local(mount) else may_have_run(view, service)
+    return has_data(view, mount) if kind_of(mount) is MountKind.VOLUME else may_have_run(view, service)
 
 
 def may_have_run(view: View, name: str) -> bool:

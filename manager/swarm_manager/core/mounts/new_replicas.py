@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import data_folder
-from swarm_api.spec.written_data import is_local
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.data.copies import holds_data, records_of
@@ -23,7 +23,7 @@ def new_replica_warnings(view: View, service: Service, replicas_before: int) -> 
     if service.pending_delete or service.spec.replicated.replicas <= max(replicas_before, 1):
         return
     for mount in service.spec.task.container.mounts:
-        if is_local(mount):
+        if kind_of(mount) is MountKind.VOLUME:
             yield from _about_volume(view, service, mount, replicas_before)
         elif data_folder(mount) and not mount.read_only and replicas_before:
             yield from _about_folder(view, service, data_folder(mount))

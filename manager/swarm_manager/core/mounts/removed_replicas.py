@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import data_folder
-from swarm_api.spec.written_data import is_local
 from swarm_api.states import is_folder, is_wanted
 
 from swarm_manager.core.data.claims import slots_of
@@ -41,7 +41,7 @@ def _written(view: View, service: Service) -> Iterator[Volume]:
     for mount in service.spec.task.container.mounts:
         if mount.read_only:
             continue
-        if is_local(mount):
+        if kind_of(mount) is MountKind.VOLUME:
             yield from records_of(view, mount)
         elif (folder := view.named(VOLUME, data_folder(mount))) is not None:
             yield folder

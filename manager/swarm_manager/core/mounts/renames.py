@@ -8,8 +8,8 @@ from collections.abc import Mapping
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Volume
+from swarm_api.spec._mount_kinds import MountKind, writable
 from swarm_api.spec.host_paths import canonical
-from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_folder
 
@@ -55,8 +55,8 @@ def _most_alike(new: ContainerSpec, leaving: Mapping[str, ContainerSpec]) -> set
 
 
 def _written(container: ContainerSpec) -> set[tuple[str, str]]:
-    mounts = filter(is_local, container.mounts)
-    return {(mount.source, canonical(mount.target)) for mount in mounts if not mount.read_only}
+    mounts = writable(container.mounts, MountKind.VOLUME)
+    return {(mount.source, canonical(mount.target)) for mount in mounts}
 
 
 def _hand_on(volume: Volume, formers: set[str], heir: str, findings: Findings) -> None:

@@ -5,9 +5,10 @@ from collections.abc import Iterable, Iterator
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.stack_parts import orphans_of
-from swarm_api.spec.written_data import describe_data, is_local
+from swarm_api.spec.written_data import describe_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
@@ -44,5 +45,7 @@ def _written(spec: ServiceSpec) -> set[tuple[str, str]]:
     return {
         (data_folder(mount) or mount.source, canonical(mount.target))
         for mount in spec.task.container.mounts
-        if not mount.read_only and (is_local(mount) or data_folder(mount)) and ".Service." not in mount.source
+        if not mount.read_only
+        and (kind_of(mount) is MountKind.VOLUME or data_folder(mount))
+        and ".Service." not in mount.source
     }

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
-from swarm_api.spec.written_data import is_local, is_of_one_task
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
 
@@ -19,7 +19,7 @@ def with_new_settings(view: View, spec: ServiceSpec) -> Iterator[tuple[Mount, Mo
     present = {mount.source: mount for mount in service.spec.task.container.mounts} if service else {}
     for mount in spec.task.container.mounts:
         states_settings = mount.volume_driver or mount.volume_driver_opts or mount.volume_labels
-        if mount.type == Mount.TYPE_VOLUME and mount.source and states_settings and not is_of_one_task(mount):
+        if states_settings and kind_of(mount) in (MountKind.VOLUME, MountKind.REMOTE_VOLUME):
             old = present.get(mount.source)
             if old is None or _differences(mount, old):
                 yield mount, old
@@ -31,7 +31,7 @@ def ignored_settings(view: View, spec: ServiceSpec, survey: Survey) -> Iterator[
         existing = [found.volumes[mount.source] for found in survey.values() if mount.source in found.volumes]
         if any("{{" in text for text in (*mount.volume_driver_opts.values(), *mount.volume_labels.values())):
             existing = []  # the nodes have them expanded
-        if not existing and old is not None and (has_data(view, old) or not is_local(old)):
+        if not existing and old is not None and (has_data(view, old) or kind_of(old) is not MountKind.VOLUME):
             existing = [old]
         if differences := sorted({word for made in existing for word in _differences(mount, made)}):
             yield (

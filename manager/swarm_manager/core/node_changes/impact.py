@@ -18,7 +18,7 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import Copy, holds_data, is_lost, records_of
 from swarm_manager.core.data.folders import holds_slots, is_left_behind, recorded_nodes
-from swarm_manager.core.data.mounts import kept_folder
+from swarm_manager.core.data.mounts import bound_path
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
@@ -145,7 +145,7 @@ def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
         if (
             volume.HasField("anonymous")
             or mounted_by(specs_in_use(service))(name_of(volume))
-            or any(volume in records_of(view, mount) for mount in filter(kept_folder, mounts))
+            or any(volume in records_of(view, mount) for mount in filter(bound_path, mounts))
         ):
             yield service
 

@@ -10,6 +10,7 @@ from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_AVAILABILITY_PAUSE, RestartPolicy, UpdateConfig
 
 from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.node_changes.trial import reconciler_on_trial, without_place
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
@@ -103,5 +104,5 @@ def _is_stateless(view: View, service: Service) -> bool:
     """Sidecars follow their partner, so their data hold it too."""
     group = [service, *(view.services[service_id] for service_id in sidecars_of(view, service))]
     return service.spec.HasField("replicated") and all(
-        is_replaced(member) and not reconciler_on_trial(view, member).has_local_data for member in group
+        is_replaced(member) and not may_pin_slots(view, member) for member in group
     )

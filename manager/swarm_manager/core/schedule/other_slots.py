@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
-from swarm_api.spec.written_data import is_local
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 
 from swarm_manager.core.data.claims import (
     claim_of,
@@ -32,7 +32,7 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
     taken: set[str] = set()
     forbidden: set[str] = set()
     for mount in task.spec.container.mounts:
-        if not is_local(mount) or mount.read_only or ".Task.Slot" in mount.source:
+        if kind_of(mount) is not MountKind.VOLUME or mount.read_only or ".Task.Slot" in mount.source:
             continue
         for volume in records_of(view, mount):
             former_sharers = {other for lost in volume.displaced if has_claim(lost, own) for other in claims_on(lost)}

@@ -24,7 +24,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
-from swarm_manager.core.data.mounts import has_local_volumes
+from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.data.project_folders import begins_with_database, nodes_of_fellow_writers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
@@ -96,7 +96,7 @@ def _has_own_data(view: View, task: Task) -> bool:
     if not task.spec.container.mounts:
         return False
     is_tied = any(tied_folders(view, task.service_annotations.name, task.spec, task.slot))
-    return is_tied or has_local_volumes(task.spec) or bool(node_with_folders(view, task))
+    return is_tied or pins_from_start(task.spec) or bool(node_with_folders(view, task))
 
 
 class _Placer:

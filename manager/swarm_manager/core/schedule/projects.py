@@ -10,15 +10,14 @@ from collections.abc import Iterable, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec._mount_kinds import MountKind, of_kind
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.container_names import PROJECT_LABEL, project_of
 from swarm_manager.core.data.folders import recorded_nodes
-from swarm_manager.core.data.mounts import bound_paths
+from swarm_manager.core.data.pinning import may_pin
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -26,12 +25,12 @@ from swarm_manager.core.state.snapshot import View
 _NUMBER_LABEL = "com.docker.compose.container-number"
 
 
-def has_data(spec: TaskSpec) -> bool:
+def begins_at_home(spec: TaskSpec) -> bool:
     """Say whether another container of the project may come to mount a volume or a written folder of this one."""
     mounts = spec.container.mounts
-    if any(map(is_local, mounts)) or any(bound_paths(spec).values()):
+    if may_pin(spec):
         return True
-    has_anonymous = any(mount.type == Mount.TYPE_VOLUME and not mount.source for mount in mounts)
+    has_anonymous = bool(of_kind(mounts, MountKind.ANONYMOUS_VOLUME))
     is_first = spec.container.labels.get(_NUMBER_LABEL, "1") == "1"  # `volumes_from` takes no other replica's
     return is_first and (has_anonymous or spec.standalone.has_image_volumes)
 
@@ -39,7 +38,7 @@ def has_data(spec: TaskSpec) -> bool:
 def preferred_node(view: View, spec: TaskSpec) -> str:
     """Return the node on which a container's new data should begin; empty if any will do."""
     project = project_of(spec)
-    return home_of(view, project) if project and has_data(spec) else ""
+    return home_of(view, project) if project and begins_at_home(spec) else ""
 
 
 def shared_node_warnings(view: View, spec: TaskSpec, services: Iterable[Service]) -> Iterator[str]:
@@ -47,11 +46,11 @@ def shared_node_warnings(view: View, spec: TaskSpec, services: Iterable[Service]
     project = project_of(spec)
     if not project or len(view.nodes) < 2 or spec.placement.constraints or spec.placement.affinities:
         return
-    volumes = [view.named(VOLUME, mount.source) for mount in filter(is_local, spec.container.mounts)]
+    volumes = [view.named(VOLUME, mount.source) for mount in of_kind(spec.container.mounts, MountKind.VOLUME)]
     if not volumes or any(volume.data for volume in filter(None, volumes)):
         return
     members = (service.spec.task for service in services if project_of(service.spec.task) == project)
-    if any(member.container.image == spec.container.image and has_data(member) for member in members):
+    if any(member.container.image == spec.container.image and begins_at_home(member) for member in members):
         yield (
             f"The new volumes of project {project} begin on one node, so its containers of {spec.container.image} "
             "fail together; to spread them, create each with the variable constraint:node==NODE."
@@ -86,7 +85,7 @@ def home_of(view: View, project: str) -> str:
 
 def _nodes_with_data(view: View, container: Service) -> Iterator[str]:
     spec = container.spec.task
-    if has_data(spec):
+    if begins_at_home(spec):
         yield from _nodes_of(view, container)
     for path in filter(None, map(data_folder, spec.container.mounts)):
         yield from recorded_nodes(view, path, name_of(container))

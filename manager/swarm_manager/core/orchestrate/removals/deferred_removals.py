@@ -18,7 +18,6 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service, uses_host_network
 from swarm_api.spec.project_folders import open_folders
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_standalone
 from swarm_api.store_pb2 import ChangeSet
@@ -26,6 +25,7 @@ from swarm_api.types_pb2 import Mount, NetworkAttachmentConfig, PortConfig
 
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.data.copies import records_of
+from swarm_manager.core.data.overlap import contested_data
 from swarm_manager.core.orchestrate.removals.retiring import give_way
 from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of, is_replacing, is_switched_off
 from swarm_manager.core.quotas import quotas_of
@@ -218,7 +218,7 @@ def _takes_data(view: View, pruned: Service, had: ServiceSpec, spec: ServiceSpec
         return False
     for mount in mounts:
         mount.read_only = False  # a copy must not miss later writes
-    if common_data(written_data(gained.task), written_data(pruned.spec.task)):
+    if contested_data(gained.task, pruned.spec.task):
         return True
     anonymous = (name_of(volume) for volume in view.volumes.values() if volume.anonymous.service == name_of(pruned))
     folders = (mount for mount in open_folders(pruned.spec.task.container) if not mount.read_only)

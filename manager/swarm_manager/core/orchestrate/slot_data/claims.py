@@ -35,7 +35,8 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import Copy, checks_data, copy_on, holds_data, records_named
 from swarm_manager.core.data.folders import held_folders, holds_slots, is_tied, recorded_nodes, untie
 from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, pin_policies, writes_of
-from swarm_manager.core.data.mounts import bound_paths, has_local_data, machine_paths
+from swarm_manager.core.data.mounts import bound_paths, machine_paths
+from swarm_manager.core.data.pinning import may_pin
 from swarm_manager.core.data.replaced_folders import is_scratch
 from swarm_manager.core.orchestrate.slot_data.late_writes import precedence, replace_successors, was_succeeded
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
@@ -165,7 +166,7 @@ def _follow_scratch(txn: PlanningTransaction, service: Service, folder: Volume) 
 def _bring_reader_home(txn: PlanningTransaction, service: Service) -> None:
     """Restart a service that only reads folders, and was placed at their writer after its task had another node."""
     spec = service.spec
-    if spec.replicated.replicas != 1 or is_standalone(service) or service.pending_delete or has_local_data(spec.task):
+    if spec.replicated.replicas != 1 or is_standalone(service) or service.pending_delete or may_pin(spec.task):
         return
     places = [nodes for _, nodes in held_folders(txn, name_of(service), spec.task)]
     tasks = txn.tasks_of_service(service.id).values() if places and not is_of_0_4(txn, service) else ()

@@ -17,9 +17,9 @@ from itertools import count
 from swarm_api.kinds import SERVICE, TASK, VOLUME
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.spec._mount_kinds import LOCAL_DATA, writable
 from swarm_api.spec.host_paths import canonical, folder_of, is_below
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
@@ -27,7 +27,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.data.claims import Claim, claim_of, has_claim, parse_claim
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.mounts import writes_copy
+from swarm_manager.core.data.overlap import written_data
 from swarm_manager.core.orchestrate.slot_data.written_copies import replace_copy, written_copies
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.state.derived import Lookup
@@ -80,7 +80,7 @@ def next_hostname(view: View, task: Task, source_node_id: str, restored: Sequenc
 
 def _keeps_hostname(task: Task) -> bool:
     spec = task.spec
-    if not any(map(writes_copy, spec.container.mounts)) or task.of_job or spec.one_off or is_standalone(task):
+    if not writable(spec.container.mounts, *LOCAL_DATA) or task.of_job or spec.one_off or is_standalone(task):
         return False
     is_on_host = spec.container.uts_mode or any(attachment.target == "host" for attachment in spec.networks)
     return not (spec.container.hostname or is_on_host or shared_service(spec) or _reaches_engine(spec))

@@ -21,7 +21,8 @@ from swarm_api.states import is_wanted
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_RUNNING, Remedy
 
-from swarm_manager.core.data.mounts import has_local_data, local_data
+from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.data.pinning import may_pin
 from swarm_manager.core.data.volumes import must_release_volume
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
@@ -168,7 +169,7 @@ def _is_missed(view: View, service: Service, task: Task) -> bool:
     node = view.nodes.get(task.node_id)
     if node is None or not NodeRules(service).admit(node):
         return False
-    return node.spec.availability != NODE_AVAILABILITY_DRAIN or is_live(task) or has_local_data(task.spec)
+    return node.spec.availability != NODE_AVAILABILITY_DRAIN or is_live(task) or may_pin(task.spec)
 
 
 def _why_down(view: View, task: Task) -> str:

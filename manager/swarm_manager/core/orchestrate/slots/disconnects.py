@@ -18,13 +18,13 @@ from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import Node, Task, TaskStatus
 from swarm_api.spec._disconnect import disconnect_timeout_s, stops_on_disconnect
-from swarm_api.spec.written_data import common_data, prevents_start_first, written_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_left, is_wanted
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_REMOVE, UpdateConfig
 
 from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.data.overlap import contested_data, prevents_start_first
 from swarm_manager.core.data.volume_work import is_restoring
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import is_end_awaited
@@ -189,7 +189,7 @@ def _precedes(old: Task, new: Task) -> bool:
 def _takes_over(old: Task, new: Task) -> bool:
     """Say whether a task of another service has the old one's name, or writes its data."""
     has_same_name = old.service_annotations.name == new.service_annotations.name
-    return has_same_name or bool(common_data(written_data(old.spec), written_data(new.spec)))
+    return has_same_name or bool(contested_data(new.spec, old.spec))
 
 
 def _runs_on_unreplaced(view: View, old: Task) -> bool:

@@ -2,8 +2,8 @@
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._first_start import may_get_data, proven_mounts
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import canonical
-from swarm_api.spec.written_data import is_of_one_task
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.state.objects import proven_since_ns, was_proven
@@ -30,7 +30,9 @@ def _sources(task: Task) -> dict[str, tuple[str, str]]:
     return {
         canonical(mount.target): (name, mount.volume_subpath)
         for mount in task.spec.container.mounts
-        if may_get_data(mount) and not is_of_one_task(mount) and (name := mount.project_folder or mount.source)
+        if may_get_data(mount)
+        and kind_of(mount) is not MountKind.OF_ONE_TASK
+        and (name := mount.project_folder or mount.source)
     }
 
 

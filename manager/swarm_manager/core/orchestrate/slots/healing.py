@@ -18,7 +18,8 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
-from swarm_manager.core.data.mounts import writes_kept_folder
+from swarm_manager.core.data.overlap import may_overlap_in_move
+from swarm_manager.core.data.pinning import is_pinned_to
 from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.data.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
@@ -331,7 +332,8 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
-        is_tied = reconciler.has_lasting_data_on(newest.node_id) and _is_evicted(reconciler.txn, rules, newest)
+        is_pinned = is_pinned_to(reconciler.txn, reconciler.service, newest.node_id)
+        is_tied = is_pinned and _is_evicted(reconciler.txn, rules, newest)
         turn = Task.TURN_NONE if is_tied or newest.of_job else Task.TURN_OF_MOVE
         replace(reconciler, slot, newest, order, turn=turn).evades_network_fault = has_fault
 
@@ -359,11 +361,9 @@ def order_of_moving(reconciler: ServiceReconciler, from_node_id: str) -> UpdateC
     to wait for that node, so nothing is gained by running until then.
     """
     spec = reconciler.service.spec
-    if reconciler.has_lasting_data_on(from_node_id) or names_an_address(spec.task):
+    if is_pinned_to(reconciler.txn, reconciler.service, from_node_id) or names_an_address(spec.task):
         return UpdateConfig.ORDER_STOP_FIRST
-    # A folder that holds no task may lie on a file server, where only replicas that share it anyway may overlap.
-    folders = filter(writes_kept_folder, without_scratch(reconciler.txn, spec.task, from_node_id).container.mounts)
-    if any(spec.replicated.replicas == 1 or "{{" in mount.source for mount in folders):
+    if not may_overlap_in_move(without_scratch(reconciler.txn, spec.task, from_node_id), spec.replicated.replicas):
         return UpdateConfig.ORDER_STOP_FIRST
     may_overlap = spec.replicated.replicas > 1 and not stops_on_disconnect(spec.task)
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or may_overlap:

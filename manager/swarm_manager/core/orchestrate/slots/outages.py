@@ -19,7 +19,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_left, is_rebooting, is_standalone, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
 
-from swarm_manager.core.data.mounts import writes_copy
+from swarm_manager.core.data.overlap import takes_over_data
 from swarm_manager.core.data.silent_engines import is_beyond_control, serves_without_engine
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reap import orphaned_at_ns
@@ -93,7 +93,7 @@ def _has_returned(reconciler: ServiceReconciler, slot: Slot, task: Task) -> bool
 def _takes_over_at_once(stand_in: Task) -> bool:
     if stand_in.of_job or is_standalone(stand_in):
         return True
-    return any(map(writes_copy, stand_in.spec.container.mounts)) or names_an_address(stand_in.spec)
+    return takes_over_data(stand_in.spec) or names_an_address(stand_in.spec)
 
 
 def is_needless(view: View, task: Task) -> bool:

@@ -31,7 +31,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
-from swarm_manager.core.data.mounts import has_local_volumes
+from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget, unavailable
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
@@ -135,7 +135,7 @@ def _movable(tasks: Iterable[Task]) -> list[Task]:
         if t.status.state == TASK_STATE_RUNNING
         and t.desired_state == TASK_STATE_RUNNING
         and t.id not in replaced
-        and not has_local_volumes(t.spec)
+        and not pins_from_start(t.spec)
     ]
 
 

@@ -4,22 +4,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, SpecRevision, Task, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.project_folders import open_folders
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
-from swarm_manager.core.data.folders import held_folders, tied_folders
-from swarm_manager.core.data.inherited_mounts import inherit, kept_for, mount_over, slot_of
-from swarm_manager.core.data.keeping import Keeping, pin_policies, writes_of
-from swarm_manager.core.data.mounts import bound_paths, has_local_data, has_local_volumes
-from swarm_manager.core.data.project_folders import has_written_folders, inherit_folders
-from swarm_manager.core.data.replaced_folders import without_scratch
+from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
+from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
@@ -140,37 +134,6 @@ class ServiceReconciler:
         for volume in kept_for(self.txn, self.service):
             found.setdefault(slot_of(self.txn, volume), {})[volume.anonymous.target] = volume
         return found
-
-    @property
-    def has_local_data(self) -> bool:
-        """Whether the service has data on its nodes, also in anonymous volumes."""
-        return has_local_data(self.service.spec.task) or self._has_volumes
-
-    def has_lasting_data_on(self, node_id: str) -> bool:
-        """Say whether a task on this node has data that it cannot leave behind, as it can a scratch folder."""
-        if self._has_volumes:
-            return True
-        spec = without_scratch(self.txn, self.service.spec.task, node_id)
-        if not has_local_data(spec):
-            return False
-        name, policies = name_of(self.service), pin_policies(self.txn, self.service)
-        if any(nodes == {node_id} for _, nodes in held_folders(self.txn, name, spec)):
-            return True
-        tasks = (task for task in self.txn.tasks_on_node(node_id).values() if task.service_id == self.service.id)
-        pinning = {path for path in bound_paths(spec) if policies.get(path, Keeping()).once_written}
-        return any(
-            any(tied_folders(self.txn, name, spec, task.slot))
-            or any(write.source in pinning for write in writes_of(self.txn, task))
-            for task in filter(is_wanted, tasks)
-        )
-
-    @property
-    def _has_volumes(self) -> bool:
-        spec = self.service.spec.task
-        targets = (target for of_slot in self.anonymous_volumes.values() for target in of_slot)
-        if has_local_volumes(spec) or has_written_folders(self.txn, self.service):
-            return True
-        return any(mount_over(spec.container, target) is None for target in targets)
 
     def next_spec(self, slot: Slot, side: Service) -> TaskSpec:
         """Return the spec that a new task of the slot would get from this side of a canary."""

@@ -8,6 +8,7 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
 from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
@@ -45,7 +46,7 @@ def _is_abandoned(slot: Slot) -> bool:
 
 def _add(reconciler: ServiceReconciler, count: int) -> None:
     # Data belong to a slot, so a task that needs them waits for the one that still stops there.
-    has_data = reconciler.has_local_data
+    has_data = may_pin_slots(reconciler.txn, reconciler.service)
 
     def is_occupied(slot: Slot) -> bool:
         return any(
@@ -79,7 +80,7 @@ def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[
     Slots with data go from the last to the first: those that stay are those that a later start would fill. Otherwise
     the slots that a stalled update has not reached go last: the others may run only between two crashes.
     """
-    if reconciler.has_local_data:
+    if may_pin_slots(reconciler.txn, reconciler.service):
         return sorted(slots, key=lambda slot: slot.key, reverse=True)
     running = {slot.key: any(map(reconciler.is_running, slot.wanted())) for slot in slots}
     on_node: dict[str, int] = {}

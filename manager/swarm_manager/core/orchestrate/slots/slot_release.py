@@ -10,11 +10,10 @@ That does not hold for a written folder of the project which the release has cha
 
 from swarm_api.objects_pb2 import Fallback, Service, SpecRevision, Task
 from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount, folder_of_volume
-from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING, Mount
 
-from swarm_manager.core.data.mounts import writes_copy
+from swarm_manager.core.data.damage import convertible_data, data_at_risk
 from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
@@ -55,10 +54,10 @@ def new_fallback(view: View, service: Service, release: bytes, data: str, new: T
         one.has_tracked_files for one in changed
     )
     folders = set(map(folder_of_mount, changed))
-    written = {data, *written_data(TaskSpec(container={"mounts": filter(writes_copy, new.container.mounts)}))}
+    written = {data, *convertible_data(new)}
     other_data = {name for name in written if (folder_of_volume(name) or name) not in folders}
     runs_on_in_other_slots = service.spec.replicated.replicas > 1
-    has_other_data = data in other_data or common_data(other_data, written_data(old))
+    has_other_data = data in other_data or data_at_risk(other_data, old)
     if is_same_program and written != other_data and (runs_on_in_other_slots or not has_other_data):
         return Fallback(release=release, returns_files=True)
     return Fallback(release=release, data=data)

@@ -12,6 +12,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import with_new_releases
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
@@ -128,7 +129,7 @@ def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
         # A start brings back what the stop took, but no fallback onto data that a starting task may have changed.
         unsafe = {task.fallback.release for task in tasks if task.fallback.data} - releases_of_tasks(tasks)
         return [held for held in candidates if held.id not in unsafe]
-    if is_stalled and reconciler.has_local_data:
+    if is_stalled and may_pin_slots(reconciler.txn, reconciler.service):
         for held in candidates:
             _note_slots(reconciler, held, tasks)
     in_slots = releases_of_tasks(tasks) | {task.fallback.release for task in tasks if has_fallback(service, task)}

@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import Task, UpdateStatus
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, UpdateConfig
 
+from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.orchestrate.slots.budget import blocked
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.outages import is_left_out
@@ -197,7 +198,7 @@ class UpdateSlots:
         if not any(map(is_assigned, slot.tasks.values())):
             return 0
         if not self.serves(slot):
-            return 0 if waits_for_node(newest) and not self.reconciler.has_local_data else None
+            return 0 if waits_for_node(newest) and not may_pin_slots(self._txn, self.reconciler.service) else None
         probation = probation_ns(self._txn, oldest, self.reconciler.differs_from(oldest))
         return proven_since_ns(oldest) + probation if probation else 0
 

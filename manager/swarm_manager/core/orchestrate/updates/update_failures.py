@@ -17,13 +17,12 @@ from itertools import filterfalse
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Fallback, Service, Task
 from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
 
+from swarm_manager.core.data.damage import convertible_data, data_at_risk
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
-from swarm_manager.core.data.mounts import writes_copy
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.dependencies.conditions import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
@@ -83,19 +82,16 @@ def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, i
     service, old = reconciler.service, slot.wanted()[0]
     if not (reconciler.knows_turns_and_proofs and _allows_fallback(service)) or _is_one_shot(reconciler.txn, service):
         return None
-    data = common_data(_own_data(spec), written_data(old.spec)) or ""
+    converted = convertible_data(spec)
+    data = data_at_risk(converted, old.spec)
     if earlier := fallback_revision(reconciler.txn, service, old):  # an update before this one did not finish
-        data = common_data(_own_data(spec), written_data(earlier.spec.task)) or data
+        data = data_at_risk(converted, earlier.spec.task) or data
         return new_fallback(reconciler.txn, service, old.fallback.release, data, spec, earlier.spec.task)
     own = (task for task in slot.tasks.values() if not reconciler.differs_from(old)(task))
     has_worked = old.falls_back or (any(map(was_proven, own)) and old.status.state != TASK_STATE_COMPLETE)
     if not has_worked or not reconciler.is_held(old) or (is_broken and not _works_again(reconciler, old)):
         return None
     return new_fallback(reconciler.txn, service, reconciler.release_of(old), data, spec, old.spec)
-
-
-def _own_data(spec: TaskSpec) -> frozenset[str]:
-    return written_data(TaskSpec(container={"mounts": filter(writes_copy, spec.container.mounts)}))
 
 
 def _works_again(reconciler: ServiceReconciler, task: Task) -> bool:

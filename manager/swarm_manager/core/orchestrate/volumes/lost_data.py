@@ -2,7 +2,7 @@
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
-from swarm_api.spec.written_data import is_local
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.states import has_left, is_folder
 
 from swarm_manager.core.data.copies import Copy, is_usable, place_of
@@ -15,7 +15,7 @@ from swarm_manager.core.state.snapshot import View
 def lost_data(view: View, task: Task) -> str:
     """Explain why no node can give the task its data; empty if one can, be it only when it is up again."""
     for mount in task.spec.container.mounts:
-        if is_local(mount):
+        if kind_of(mount) is MountKind.VOLUME:
             needed = needed_copies(view, task, mount)
             usable = [copy for name, copy in needed if can_mount(view, task, name, copy)]
         else:

@@ -19,7 +19,7 @@ from swarm_manager.core.access.container_names import project_of
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.schedule.filters import admits, filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
-from swarm_manager.core.schedule.projects import has_data, home_of
+from swarm_manager.core.schedule.projects import begins_at_home, home_of
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 
@@ -52,7 +52,7 @@ def partner_move(view: View, spec: ServiceSpec, with_folders: Iterable[str]) -> 
     filters = [test for task in (new, *tasks) for test in filters_for(view, task)]
     infos = (NodeInfo(node_id, view.facts[node_id], view.load_of(node_id)) for node_id in with_folders)
     fitting = sorted(info.id for info in infos if not info.facts.refusal and admits(info, filters))
-    home = home_of(view, project) if has_data(spec.task) else ""
+    home = home_of(view, project) if begins_at_home(spec.task) else ""
     present = tasks[0].node_id
     best = min(fitting, key=lambda node_id: (node_id != home, node_id != present), default=present)
     return None if best == present else PartnerMove(tasks[0], tasks[1:], best)
@@ -83,4 +83,4 @@ def _is_of_former(view: View, sidecar: Service, partner: Service) -> bool:
 
 
 def _may_have_data(task: Task) -> bool:
-    return has_data(task.spec) or bool(task.status.container.anonymous_volumes)
+    return begins_at_home(task.spec) or bool(task.status.container.anonymous_volumes)

@@ -1,0 +1,58 @@
+"""May two tasks have a mount at once?
+
+On one node, a successor never writes a volume or folder together with its predecessor. Nodes enforce that too, so the
+rule is in `swarm_api`, and the manager takes it from here. On two nodes, the mount may be the same file server.
+"""
+
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec._first_start import works_on_local_data
+from swarm_api.spec._mount_kinds import LOCAL_DATA, MountKind, writable
+from swarm_api.spec.written_data import common_data, prevents_start_first, written_data
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import TASK_STATE_STARTING
+
+_MAYBE_ON_FILE_SERVER = (MountKind.REMOTE_VOLUME, MountKind.NODE_FOLDER, MountKind.ANY_NODE_FOLDER)
+
+
+def contested_data(new: TaskSpec, old: TaskSpec) -> str | None:
+    """Return a volume or folder that both tasks would write if they ran on one node."""
+    return common_data(written_data(new), written_data(old))
+
+
+def may_overlap_in_move(spec: TaskSpec, replicas: int) -> bool:
+    """Say whether a task that is not pinned may run on while its successor starts on another node.
+
+    Its folder may lie on a file server, where only replicas that share it anyway can take another writer.
+    """
+    folders = writable(spec.container.mounts, MountKind.NODE_FOLDER)
+    return not any(replicas == 1 or "{{" in mount.source for mount in folders)
+
+
+def may_overlap_without_engine(task: Task) -> bool:
+    """Say whether a successor may start although no one can stop this task."""
+    container = task.status.container
+    if writable(task.spec.container.mounts, MountKind.VOLUME) or works_on_local_data(task, container):
+        return False
+    return not (may_still_run(task) and writable(task.spec.container.mounts, *_MAYBE_ON_FILE_SERVER))
+
+
+def may_still_run(task: Task) -> bool:
+    """Say whether the task's process may have started, and is not known to have ended."""
+    return task.status.state >= TASK_STATE_STARTING and not task.status.container.exited
+
+
+def takes_over_data(stand_in: TaskSpec) -> bool:
+    """Say whether a lost task must not go on once this stand-in has a node, because both would have the slot's data."""
+    return bool(writable(stand_in.container.mounts, *LOCAL_DATA))
+
+
+__all__ = [
+    "common_data",
+    "contested_data",
+    "may_overlap_in_move",
+    "may_overlap_without_engine",
+    "may_still_run",
+    "prevents_start_first",
+    "takes_over_data",
+    "written_data",
+]
