@@ -3661,6 +3661,7 @@ class Volume(_message.Message):
     DISPLACED_FIELD_NUMBER: _builtins.int
     STOPPED_FOR_FIELD_NUMBER: _builtins.int
     OF_CONTAINERS_FIELD_NUMBER: _builtins.int
+    IS_SHARED_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
@@ -3669,6 +3670,8 @@ class Volume(_message.Message):
     """It was given to a slot above its service's number of replicas, so the lowest slots may not be those with data."""
     of_containers: _builtins.bool
     """A folder that standalone containers have bound. It also holds the users whose binds would not make it."""
+    is_shared: _builtins.bool
+    """Several services began it together, so further replicas join its copies unless they are kept apart."""
     shown_name: _builtins.str
     """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property
@@ -3728,14 +3731,20 @@ class Volume(_message.Message):
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         of_containers: _builtins.bool = ...,
+        is_shared: _builtins.bool | None = ...,
         shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
+    _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
     _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
     _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__shown_name) -> _WhichOneofReturnType__shown_name | None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015

@@ -49,6 +49,7 @@ from swarm_manager.core.orchestrate.volumes.data_waits import DataWaits, possibl
 from swarm_manager.core.orchestrate.volumes.found_data import judge_reports
 from swarm_manager.core.orchestrate.volumes.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
+from swarm_manager.core.schedule.first_copies import makers_first
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.derived import Lookup
@@ -304,16 +305,16 @@ def _stalled_behind(view: View, service_id: str) -> set[str]:
 
 
 def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
-    """The unassigned tasks that should run and that the plan covers, the oldest first."""
+    """The unassigned tasks that should run and that the plan covers, in an order that no service's id decides."""
     waiting = [
-        (task.meta.created_at.seconds, task.slot, task_id, task)
+        (task.meta.created_at.seconds, task.slot, task.service_annotations.name, task_id, task)
         for task_id, task in txn.unassigned.items()
         if task.desired_state <= TASK_STATE_RUNNING
         and (task.service_id in scope.services or (scope.retry_waiting and scope.covers(task.service_id)))
         and not is_needless(txn, task)
     ]
     waiting.sort()
-    return [task for *_, task in waiting]
+    return makers_first(txn, (task for *_, task in waiting))
 
 
 def _place(txn: PlanningTransaction, waiting: Iterable[Task]) -> list[Task]:

@@ -3,7 +3,8 @@
 A volume of Docker's driver `local` is a folder of one node.  A task that moves to another node gets an empty volume of
 the same name there, and its data stay behind.  So the state records which nodes have data of which volume, and for
 which tasks.  A task goes back to the data of its own slot; one of another service, which shares the volume, goes to
-any node that has the data.  A further slot of a service gets its own volume, wherever it is placed.
+any node that has the data.  A further slot of the service that made the volume gets its own, wherever it is placed,
+unless the volume began as a shared one (`sharing.py`).
 
 Volumes that one service mounts together have to be on one node, also when other services are the first to use them.
 
@@ -51,6 +52,7 @@ from swarm_manager.core.data.copies import (
 from swarm_manager.core.data.folders import folder_copies, held_folders, tied_folders
 from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
 from swarm_manager.core.data.mounts import local_data, local_mounts, local_volumes
+from swarm_manager.core.data.sharing import begins_shared, is_kept_apart
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -113,14 +115,20 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
 
 
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
-    """Return the copies of a volume that only other services have made."""
+    """Return the copies of which a slot without a claim must get one; none if it may begin its own."""
     found = _named_copies(view, task, mount)
     if mount.project_folder:  # its own replicas share it too
         claimed = [(name, copy) for name, copy in found if copy.users] if task.slot else []
         return sorted(claimed, key=lambda one: ns(one[1].created_at))[:1]
-    makes_its_own = any(maker_of(copy) == task.service_annotations.name for _, copy in found)
-    makes_its_own = makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found))
-    return [] if makes_its_own or all(_is_abandoned(view, name, copy) for name, copy in found) else found
+    name = task.service_annotations.name
+    volume, service = view.named(VOLUME, mount.source), view.services.get(task.service_id)
+    if volume is None or not volume.is_shared:
+        makes_its_own = any(maker_of(copy) == name for _, copy in found)
+        if makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found)):
+            return []
+    elif service is not None and is_kept_apart(service):
+        found = [(source, copy) for source, copy in found if task.slot and not slots_of(copy, name)]
+    return [] if all(_is_abandoned(view, source, copy) for source, copy in found) else found
 
 
 def can_mount(view: View, task: Task, name: str, copy: Copy) -> bool:
@@ -315,6 +323,10 @@ def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Tas
         volume.meta.created_at.CopyFrom(txn.now)
         if origin := origin_of_unrecorded(txn, mount.source):
             volume.anonymous.CopyFrom(origin)  # so that it stays in its container's namespace
+    if not copies_of(txn, known):
+        volume.ClearField("is_shared")
+        if begins_shared(txn, mount.source):
+            volume.is_shared = True
     is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
     replaced = [copy for copy in volume.data if len(volume.data) == 1 or has_claim(copy, claim_of(task))]

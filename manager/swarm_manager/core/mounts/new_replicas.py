@@ -6,11 +6,22 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.modes import has_one_task
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.data.copies import holds_data, records_of
 from swarm_manager.core.data.folders import held_folders
+from swarm_manager.core.data.homes import homes
 from swarm_manager.core.data.inherited_mounts import kept_for
+from swarm_manager.core.data.overlap import written_data
+from swarm_manager.core.data.sharing import (
+    any_task,
+    first_users,
+    is_kept_apart,
+    is_kept_together,
+    new_volumes,
+    users_of,
+)
 from swarm_manager.core.data.volumes import needed_copies, slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
@@ -27,7 +38,42 @@ def new_replica_warnings(view: View, service: Service, replicas_before: int) -> 
             yield from _about_volume(view, service, mount, replicas_before)
         elif data_folder(mount) and not mount.read_only and replicas_before:
             yield from _about_folder(view, service, data_folder(mount))
+    yield from _about_new_volumes(view, service)
     yield from _about_anonymous_volumes(view, service)
+
+
+def _about_new_volumes(view: View, service: Service) -> Iterator[str]:
+    """Yield a sentence for each volume of which the replicas begin separate copies, although its name is the same."""
+    name, volumes = name_of(service), new_volumes(view, service.spec.task)
+    # One volume with a single copy keeps all replicas on its node.
+    if not (volumes and _may_spread(view, service) and all(_gets_several_copies(view, one) for one in volumes)):
+        return
+    remedy = f"To share one, give the service the affinity service=={name} (deploy.placement.x-affinities)"
+    if is_kept_apart(service):
+        remedy = "To share one, drop what keeps the replicas on different nodes"
+    for volume in volumes:
+        if ".Task.Slot" not in volume and _is_written(view, volume):
+            yield (
+                f"The replicas of {name} get a separate volume {volume} on each node, and do not see each other's "
+                f"files. {remedy}; copies that exist by then have to be deleted with 'swarm-cli volume rm'."
+            )
+
+
+def _may_spread(view: View, service: Service) -> bool:
+    """Say whether more than one node can take the service's replicas."""
+    if has_one_task(service.spec) or is_kept_together(service):
+        return False
+    places = (nodes for _, nodes in homes(view, any_task(service)))
+    return len(_open_nodes(view, service).intersection(*places)) > 1
+
+
+def _gets_several_copies(view: View, volume: str) -> bool:
+    first = first_users(view, volume)
+    return any(_may_spread(view, user) for user in first if len(first) == 1 or is_kept_apart(user))
+
+
+def _is_written(view: View, volume: str) -> bool:
+    return any(volume in written_data(user.spec.task) for user in users_of(view, volume))
 
 
 def _about_volume(view: View, service: Service, mount: Mount, replicas_before: int) -> Iterator[str]:

@@ -16,12 +16,10 @@ from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 
 from swarm_manager.core.access.container_names import is_temporary, project_of
 from swarm_manager.core.data.folders import owner_of
+from swarm_manager.core.data.sharing import ANY_SLOT
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-
-#: A slot that no task has: a pattern that matches it means all tasks of the service, not a single one.
-_ANY_SLOT = 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +74,7 @@ def _are_service_and_its_run(view: View, task: Task, service_id: str) -> bool:
 
 def _any_of_service(task: Task) -> Task:
     sample = copy_of(task)
-    sample.id, sample.slot = "", _ANY_SLOT
+    sample.id, sample.slot = "", ANY_SLOT
     return sample
 
 

@@ -151,10 +151,11 @@ def _hard_constraint(text: str) -> Filter | None:
         return Filter(lambda info: False, f"does not {words}", f"do not {words}")  # noqa: ARG005  # a filter's form
     if constraint.soft:
         return None
-    return Filter(_matches(constraint), f"fails {constraint.text}", f"fail {constraint.text}", is_static=True)
+    return Filter(meets(constraint), f"fails {constraint.text}", f"fail {constraint.text}", is_static=True)
 
 
-def _matches(constraint: Constraint) -> Callable[[NodeInfo], bool]:
+def meets(constraint: Constraint) -> Callable[[NodeInfo], bool]:
+    """Return the constraint as a test of a node."""
     return lambda info: constraint.matches(info.facts.node)
 
 
@@ -215,7 +216,7 @@ def soft_rules(task: Task, affinities: Sequence[AffinityMatch]) -> list[Callable
     """The task's soft constraints and affinities: nodes that meet more of them are preferred."""
     constraints = parse_constraints(task.spec.placement.constraints, skip_unreadable=True)
     return [
-        *(_matches(constraint) for constraint in constraints if constraint.soft),
+        *(meets(constraint) for constraint in constraints if constraint.soft),
         *(affinity.is_met for affinity in affinities if affinity.rule.soft),
     ]
 

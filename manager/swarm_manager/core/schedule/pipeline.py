@@ -29,6 +29,7 @@ from swarm_manager.core.data.project_folders import begins_with_database, nodes_
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
+from swarm_manager.core.schedule.first_copies import suits_other_users
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.other_slots import avoid_given_up_copies, avoid_other_slots
@@ -161,6 +162,7 @@ class _Placer:
             if previous := node_with_folders(self._txn, first):
                 rules.append(lambda info: info.id == previous)
             strategy = with_soft_rules(strategy, rules)
+            strategy = with_soft_rules(strategy, suits_other_users(self._txn, first))
             if keys := preference_keys(first.spec.placement):
                 self._place_in_branches(free, filters, demand, Tree(keys, strategy))
             else:

@@ -1,0 +1,182 @@
+"""The same services share a volume in the same way, whatever ids they, their tasks and their nodes get."""
+
+import itertools
+import random
+from typing import NamedTuple
+
+import pytest
+from swarm_api.objects_pb2 import Cluster, Service
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.types_pb2 import Mount
+from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+
+from tests.unit.core.simulated import SimulatedCluster, service_spec
+
+
+def user(replicas=1, *, after=(), volumes=("store",), read_only=False, placement=None, **fields):
+    spec = service_spec("", replicas=replicas)
+    for volume in volumes:
+        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=volume, target=f"/{volume}", read_only=read_only)
+    for name in after:
+        spec.depends_on.add(service=name)
+    spec.MergeFrom(ServiceSpec(task={"placement": placement}, **fields))
+    return spec
+
+
+def affinity(service, **fields):
+    return {"affinities": [{"kind": "service", "pattern": service, **fields}]}
+
+
+class Shape(NamedTuple):
+    """Services by name, the number of nodes that `web` gets, and whether its first deploy says so."""
+
+    services: dict[str, ServiceSpec]
+    copies: int
+    is_warned: bool = False
+
+
+def shared(**services):
+    return Shape(services, copies=1)
+
+
+def separate(**services):
+    return Shape(services, copies=3, is_warned=True)
+
+
+PLAIN = user(volumes=())
+ONE_PER_NODE = {"max_replicas": 1}
+HOST_PORT = {"ports": [{"target_port": 80, "published_port": 80, "publish_mode": "PUBLISH_MODE_HOST"}]}
+RECREATED = [{"path": "/store", "after": {"seconds": 1800}}]
+SHAPES = {
+    "with a writer": shared(web=user(3), writer=user()),
+    "with a reader": shared(web=user(3), reader=user(read_only=True)),
+    "with replicas": shared(web=user(3), worker=user(2)),
+    "with a job": shared(web=user(3), init=user(replicated_job={"max_concurrent": 1, "total_completions": 1})),
+    "with a constrained writer": shared(web=user(3), writer=user(placement={"constraints": ["node.hostname==b"]})),
+    "with a volume of its own too": shared(web=user(3, volumes=("store", "own")), writer=user()),
+    "within its limit": shared(web=user(3, placement={"max_replicas": 3}), writer=user()),
+    "apart from another service": shared(web=user(3, placement=affinity("db", anti=True)), writer=user()),
+    "after the writer": shared(web=user(3, after=["writer"]), writer=user()),
+    "after a writer on one node": shared(web=user(3, after=["db"]), db=user(2, placement=affinity("db"))),
+    "both after a third": shared(web=user(3, after=["db"]), writer=user(after=["db"]), db=PLAIN),
+    "after different ones": shared(web=user(3, after=["db"]), writer=user(after=["mq"]), db=PLAIN, mq=PLAIN),
+    "together by an affinity": shared(web=user(3, placement=affinity("web"))),
+    "on the only node that it may have": shared(web=user(3, placement={"constraints": ["node.hostname==b"]})),
+    "alone": separate(web=user(3)),
+    "before the writer": separate(web=user(3), writer=user(after=["web"])),
+    "both after a third, but before the writer": separate(
+        web=user(3, after=["db"]), backup=user(after=["web"]), db=PLAIN
+    ),
+    "before a writer that waits for a third": separate(web=user(3), backup=user(after=["db"]), db=PLAIN),
+    "before a writer that wants its node": separate(web=user(3), backup=user(placement=affinity("web"))),
+    "with a schedule": separate(
+        web=user(3), backup=user(replicated_job={"max_concurrent": 1}, schedule={"expression": "0 3 * * *"})
+    ),
+    "with a service without replicas": separate(web=user(3), backup=user(0)),
+    "one per node": separate(web=user(3, placement=ONE_PER_NODE), backup=user()),
+    "both one per node": separate(web=user(3, placement=ONE_PER_NODE), agent=user(3, placement=ONE_PER_NODE)),
+    "with an anti-affinity": separate(web=user(3, placement=affinity("web", anti=True)), backup=user()),
+    "with a port of the node": separate(web=user(3, endpoint=HOST_PORT), backup=user()),
+    "recreated": separate(web=user(3, recreations=RECREATED), backup=user()),
+    "with a global service": separate(web=user(3), zagent=user(**{"global": {}})),
+    "with a service that is kept apart": separate(web=user(3), zdb=user(3, placement=ONE_PER_NODE)),
+    "that no one writes": Shape({"web": user(3, read_only=True)}, copies=3),
+    "named after its slot": Shape({"web": user(3, volumes=["store-{{.Task.Slot}}"])}, copies=3),
+}
+
+
+class Deployed(SimulatedCluster):
+    """Four nodes with random ids, on which services have been created in one commit."""
+
+    def __init__(self, services, seed=0, version=""):
+        super().__init__()
+        chance = random.Random(seed)
+        self._ids = (f"{chance.getrandbits(64):016x}" for _ in itertools.count())
+        if version:
+            self.put(Cluster(id="cluster", version=version))
+        for name in chance.sample("abcd", 4):
+            self.add_node(name)
+        self.deploy(services)
+
+    def deploy(self, services):
+        made = [Service(id=next(self._ids), spec=spec) for spec in services.values()]
+        for service, name in zip(made, services, strict=True):
+            service.spec.annotations.name = name
+        self.put(*made)
+        self.warnings = list(new_replica_warnings(self.snapshot, self.service("web"), 0))
+        self.run(10)
+
+    def tasks(self, name):
+        return list(self.snapshot.tasks_of_service(self.service(name).id).values())
+
+    def scale(self, name, replicas, **placement):
+        spec = ServiceSpec(task={"placement": placement})
+        spec.MergeFrom(self.service(name).spec)
+        spec.replicated.replicas = replicas
+        self.set_spec(name, spec)
+        self.run(10)
+
+    def copies(self, name="web"):
+        return len(set(self.nodes_of(name)))
+
+
+def check(shape, seed):
+    cluster = Deployed(shape.services, seed)
+    assert not cluster.snapshot.unassigned
+    assert cluster.copies() == shape.copies
+    assert bool(cluster.warnings) == shape.is_warned
+    for name, spec in shape.services.items():
+        if spec.task.container.mounts and not spec.HasField("global"):
+            assert set(cluster.nodes_of(name)) <= set(cluster.nodes_of("web"))
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("seeds", [3, pytest.param(200, marks=pytest.mark.soak)])
+def test_a_shape_has_one_outcome(shape, seeds):
+    for seed in range(seeds):
+        check(SHAPES[shape], seed)
+
+
+def test_services_are_placed_in_an_order_that_no_id_decides():
+    deploys = (Deployed({"web": PLAIN, "db": PLAIN, "mq": PLAIN}, seed) for seed in range(5))
+    assert len({tuple(cluster.nodes_of(name)[0] for name in ("web", "db", "mq")) for cluster in deploys}) == 1
+
+
+@pytest.mark.parametrize("name", ["web", "writer"])
+def test_further_replicas_of_either_service_share(name):
+    cluster = Deployed({"web": user(), "writer": user()})
+    cluster.scale(name, 3)
+    assert cluster.nodes_of(name) == cluster.nodes_of("web")[:1] * 3
+
+
+@pytest.mark.parametrize("name", ["web", "writer"])
+def test_further_replicas_that_are_kept_apart_get_their_own_copies(name):
+    cluster = Deployed({"web": user(), "writer": user()})
+    cluster.scale(name, 3, max_replicas=1)
+    assert cluster.copies(name) == 3
+
+
+def test_replicas_go_on_sharing_without_the_other_service():
+    cluster = Deployed({"web": user(2), "writer": user()})
+    cluster.remove("writer")
+    cluster.scale("web", 3)
+    assert cluster.copies() == 1
+
+
+def test_a_service_that_comes_later_changes_nothing():
+    cluster = Deployed({"web": user(2)})
+    cluster.deploy({"backup": user()})
+    cluster.scale("web", 3)
+    assert cluster.copies() == 3
+
+
+def test_a_dependency_that_runs_already_changes_nothing():
+    cluster = Deployed({"db": PLAIN, "web": user(0)})
+    cluster.update("web", replicas=3)
+    cluster.deploy({"backup": user(after=["db"])})
+    assert cluster.copies() == 3
+
+
+def test_a_volume_gets_no_mark_until_the_upgrade_is_finalized():
+    cluster = Deployed({"web": user(3), "writer": user()}, version="0.6")
+    assert not any(volume.HasField("is_shared") for volume in cluster.snapshot.volumes.values())
