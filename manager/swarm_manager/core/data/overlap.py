@@ -8,7 +8,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec._mount_kinds import LOCAL_DATA, MountKind, writable
 from swarm_api.spec.written_data import common_data, prevents_start_first, written_data
-from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 _MAYBE_ON_FILE_SERVER = (MountKind.REMOTE_VOLUME, MountKind.NODE_FOLDER, MountKind.ANY_NODE_FOLDER)
@@ -19,13 +19,19 @@ def contested_data(new: TaskSpec, old: TaskSpec) -> str | None:
     return common_data(written_data(new), written_data(old))
 
 
-def may_overlap_in_move(spec: TaskSpec, replicas: int) -> bool:
+def may_overlap_in_move(service: ServiceSpec, task: TaskSpec) -> bool:
     """Say whether a task that is not pinned may run on while its successor starts on another node.
 
-    Its folder may lie on a file server, where only replicas that share it anyway can take another writer.
+    Its folder may lie on a file server, which only interchangeable replicas can share with one more. Members of a
+    cluster have a budget or know their slot, and each may have its own files there.
     """
-    folders = writable(spec.container.mounts, MountKind.NODE_FOLDER)
-    return not any(replicas == 1 or "{{" in mount.source for mount in folders)
+    container = task.container
+    folders = writable(container.mounts, MountKind.NODE_FOLDER)
+    if not folders:
+        return True
+    texts = (container.hostname, *container.env, *(mount.source for mount in folders))
+    are_members = service.max_unavailable > 0 or any(".Task.Slot" in text for text in texts)
+    return service.replicated.replicas > 1 and not are_members
 
 
 def may_overlap_without_engine(task: Task) -> bool:

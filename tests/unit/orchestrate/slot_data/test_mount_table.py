@@ -126,6 +126,12 @@ def test_a_move_adds_no_writer_to_a_folder_that_may_be_on_a_file_server(mount, r
     assert fewest_during_drain(cluster) == fewest
 
 
+@pytest.mark.parametrize("fields", [{"hostname": "db-{{.Task.Slot}}"}, {"env": ["DIR=/d/{{.Task.Slot}}"]}])
+def test_nor_do_replicas_overlap_that_know_their_slot(fields):
+    cluster = running_on_n1(ROWS["node folder"], 3, task={"container": fields})
+    assert fewest_during_drain(cluster) == 0
+
+
 def test_a_lost_node(row, replicas):
     cluster = running_on_n1(row, replicas)
     cluster.lose("n1")

@@ -39,7 +39,7 @@ def restart(cluster: SimulatedCluster) -> None:
     cluster.put(restarted(cluster.service("db"), "", cluster.now))
 
 
-def overlaps(spec: ServiceSpec, change: Callable[[SimulatedCluster], None]) -> bool:
+def overlaps(spec: ServiceSpec, change: Callable[[SimulatedCluster], None], *, replaces: bool = True) -> bool:
     """Make the change, and tell whether a task was ever free to start while another of its slot ran."""
     cluster = SimulatedCluster("n1")
     cluster.create(spec)
@@ -52,7 +52,7 @@ def overlaps(spec: ServiceSpec, change: Callable[[SimulatedCluster], None]) -> b
         found |= len(set(slots)) < len(slots)
     running = {task.id for task in cluster.snapshot.tasks.values() if task.status.state == TASK_STATE_RUNNING}
     assert len(running) == 2
-    assert running != before
+    assert (running != before) == replaces
     return found
 
 
@@ -92,7 +92,7 @@ def test_a_drain_that_is_called_off_puts_no_second_writer_on_a_folder() -> None:
         cluster.plan()
         cluster.set_availability("n1", NodeAvailability.NODE_AVAILABILITY_ACTIVE)
 
-    assert not overlaps(database("type=bind,source=/srv/db"), drain_for_a_moment)
+    assert not overlaps(database("type=bind,source=/srv/db"), drain_for_a_moment, replaces=False)
 
 
 def test_scaling_down_and_up_at_once_keeps_the_slot_of_a_folder() -> None:

@@ -18,7 +18,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
-from swarm_manager.core.data.overlap import may_overlap_in_move
+from swarm_manager.core.data.overlap import contested_data, may_overlap_in_move
 from swarm_manager.core.data.pinning import is_pinned_to
 from swarm_manager.core.data.replaced_folders import without_scratch
 from swarm_manager.core.data.silent_engines import is_beyond_control, is_lost_with_engine, serves_without_engine
@@ -36,10 +36,11 @@ from swarm_manager.core.orchestrate.slots.turns import (
     engine_can_stop,
     withdraw_outdated_successor,
 )
-from swarm_manager.core.orchestrate.specs.spec_changes import monitor_ns
+from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.pipeline import outgoing_task
+from swarm_manager.core.state.node_resources import IN_MAINTENANCE
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, names_an_address, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -54,6 +55,7 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     withdraw_outdated_successor(reconciler, slot)
     settle_stand_in(reconciler, slot, is_outdated)
     _settle_turn(reconciler, slot, rules)
+    _withdraw_second_writer(reconciler, slot, rules)
     _replace_stuck_starts(reconciler, slot)
     _replace_lost(reconciler, slot, rules, is_outdated)
     _release_volumes(reconciler, slot, rules)
@@ -205,6 +207,25 @@ def _settle_turn(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) ->
             reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
 
 
+def _withdraw_second_writer(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
+    """Withdraw the successor of a move that was called off, before it is placed beside the old task's folder."""
+    wanted = slot.wanted()
+    if len(wanted) != 2 or config_in_force(reconciler.service).allow_overlap:
+        return
+    old, new = wanted
+    is_unplaced_move = not (new.node_id or new.turn or new.stands_in)
+    if is_unplaced_move and is_live(old) and _may_meet_on_node(reconciler, rules, old, new):
+        reconciler.set_desired(slot, new, TASK_STATE_SHUTDOWN)
+
+
+def _may_meet_on_node(reconciler: ServiceReconciler, rules: NodeRules, old: Task, new: Task) -> bool:
+    """Say whether a successor like `new` could be placed on the old task's node, and write the same files there."""
+    facts = reconciler.txn.facts.get(old.node_id)
+    if facts is None or facts.refusal not in ("", IN_MAINTENANCE) or not rules.keep(facts.node):
+        return False
+    return contested_data(new.spec, without_scratch(reconciler.txn, old.spec, old.node_id)) is not None
+
+
 def _is_evicted(view: View, rules: NodeRules, task: Task) -> bool:
     """Say whether a task that must leave does so because of its node, rather than a new placement of its service."""
     node = view.nodes[task.node_id]
@@ -327,6 +348,8 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
     if _leaves_with_partner(reconciler.txn, newest):
         return
     order = order_of_moving(reconciler, newest.node_id)
+    if _may_meet_on_node(reconciler, rules, newest, newest):
+        order = UpdateConfig.ORDER_STOP_FIRST
     if order == UpdateConfig.ORDER_STOP_FIRST and eviction_blocked(reconciler.txn, newest):
         return
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
@@ -363,7 +386,7 @@ def order_of_moving(reconciler: ServiceReconciler, from_node_id: str) -> UpdateC
     spec = reconciler.service.spec
     if is_pinned_to(reconciler.txn, reconciler.service, from_node_id) or names_an_address(spec.task):
         return UpdateConfig.ORDER_STOP_FIRST
-    if not may_overlap_in_move(without_scratch(reconciler.txn, spec.task, from_node_id), spec.replicated.replicas):
+    if not may_overlap_in_move(spec, without_scratch(reconciler.txn, spec.task, from_node_id)):
         return UpdateConfig.ORDER_STOP_FIRST
     may_overlap = spec.replicated.replicas > 1 and not stops_on_disconnect(spec.task)
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or may_overlap:
