@@ -221,7 +221,7 @@ class Deployment:
         request = self._request
         specs = list(map(self._labelled, request.services))
         if follow_checks.calling_follow(self._before) is not None:
-            specs = [with_writable_folders(self._before, spec) for spec in specs]
+            specs = [with_writable_folders(self._before, spec, request.plain_volumes) for spec in specs]
         if request.skip_absent_dependencies:
             skip_absent_dependencies(specs, map(name_of, members_of(self._before, SERVICE, request.name)))
         return specs

@@ -24,7 +24,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = set()
+HARMLESS: set[str] = {"DeployStackRequest.plain_volumes"}
 
 
 def requests() -> dict[str, set[str]]:

@@ -1,16 +1,19 @@
 """Lets a followed service that is not root write `./data`, for which git records no owner."""
 
+from collections.abc import Container
+
 from swarm_api.kinds import SERVICE
+from swarm_api.spec._mount_kinds import MountKind, writable
 from swarm_api.spec._owners import numeric_owner
 from swarm_api.spec.project_folders import is_folder_volume
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
-from swarm_api.types_pb2 import FileTarget, Mount
+from swarm_api.types_pb2 import FileTarget
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
-def with_writable_folders(view: View, spec: ServiceSpec) -> ServiceSpec:
+def with_writable_folders(view: View, spec: ServiceSpec, plain_volumes: Container[str]) -> ServiceSpec:
     """Return the spec with an owner for the volume of each empty folder. No task is replaced only for that."""
     changed, known = copy_of(spec), view.named(SERVICE, spec.annotations.name)
     new, old = changed.task.container, ContainerSpec() if known is None else known.spec.task.container
@@ -21,8 +24,8 @@ def with_writable_folders(view: View, spec: ServiceSpec) -> ServiceSpec:
     keeps_image = (old.image, old.image_pin) == (new.image, new.image_pin)
     earlier = old.mounts if old.user == new.user else ()
     settled = {mount.source for mount in earlier if keeps_image or mount.HasField("volume_owner")}
-    for mount in new.mounts:
-        is_folder = mount.type == Mount.TYPE_VOLUME and is_folder_volume(mount.source)
-        if is_folder and not (mount.read_only or mount.volume_no_copy or mount.source in settled):
+    for mount in writable(new.mounts, MountKind.VOLUME):
+        is_folder = is_folder_volume(mount.source) and mount.source not in plain_volumes
+        if is_folder and not (mount.volume_no_copy or mount.source in settled):
             mount.volume_owner.CopyFrom(owner)
     return changed

@@ -2,6 +2,8 @@
 
 import pytest
 from swarm_api import control_pb2 as api
+from swarm_api.compose.convert import convert
+from swarm_api.compose.load import load
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.objects_pb2 import StackRevision
 from swarm_api.stack_follows_pb2 import FollowStackRequest, FollowStatus
@@ -126,6 +128,17 @@ async def test_an_empty_folder_becomes_writable_without_a_restart_of_its_own(sho
     for _ in range(2):
         await push(shop, with_data("2", user))
         assert owner_of_data(shop) == owner
+
+
+@pytest.mark.parametrize(("source", "mode"), [("./data", 0o777), ("db-20260101", 0)])
+async def test_a_volume_that_is_named_like_a_folder_keeps_its_mode(shop, tmp_path, source, mode):
+    file = tmp_path / "compose.yaml"
+    file.write_text(f"services: {{web: {{image: app, volumes: ['{source}:/data']}}}}\nvolumes: {{db-20260101: }}")
+    converted = convert(load([str(file)], name="shop"), "shop").request
+    request = deploy_of("1", plain_volumes=converted.plain_volumes)
+    request.services[0].task.container.mounts.extend(converted.services[0].task.container.mounts)
+    await push(shop, request)
+    assert owner_of_data(shop)[1] == mode
 
 
 async def test_the_variables_stand_in_for_a_new_env_file_only_with_consent(shop):
