@@ -87,6 +87,7 @@ nav:
   - Internals:
       - architecture.md
       - internals/deploys.md
+      - internals/data.md
       - internals/raft.md
       - internals/testing.md
       - internals/design.md
