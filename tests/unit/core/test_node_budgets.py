@@ -65,7 +65,8 @@ def test_tasks_that_can_move_leave_within_the_budget(specs: list[ServiceSpec]) -
 def test_a_waiting_drain_says_why_and_can_be_forced() -> None:
     cluster = all_on_n1(on_shared_storage())
     cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
-    cluster.plan()
+    while len(cluster.running("db")) == 3:  # none stops before its successor is prepared
+        assert cluster.plan() or cluster.step_workers()
     assert "db.2 (The budget of db allows 1" in drain_verdict(cluster.snapshot, "n1", bool).reason
     node = change(cluster, "n1")["n1"]
     node.forced_task_ids.extend(evicted_ids(cluster.snapshot, node))

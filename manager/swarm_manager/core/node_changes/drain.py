@@ -8,6 +8,7 @@ from swarm_api.kinds import VOLUME, Stored
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_ended, is_at_rest, is_failure, is_moving, is_wanted
+from swarm_api.types_pb2 import TASK_STATE_READY
 
 from swarm_manager.core.data.homes import homes
 from swarm_manager.core.data.silent_engines import is_beyond_control
@@ -71,9 +72,14 @@ def _waits_for_budgets(view: View, tasks: list[Task], sees: Callable[[Stored], b
     for task in filter(is_wanted, tasks):
         if obstacle := eviction_blocked(view, task):
             fellows = filter(is_wanted, view.tasks_of_service(task.service_id).values())
-            if all(view.is_ready(successor) for successor in fellows if successor.replaces == task.id):
+            if all(_could_take_over(view, successor) for successor in fellows if successor.replaces == task.id):
                 reasons[task.id] = describe_blocked(obstacle, sees)
     return reasons
+
+
+def _could_take_over(view: View, successor: Task) -> bool:
+    is_prepared = bool(successor.turn) and successor.status.state == TASK_STATE_READY
+    return is_prepared or view.is_ready(successor)
 
 
 def _rests(task: Task) -> bool:
