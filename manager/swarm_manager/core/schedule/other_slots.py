@@ -17,6 +17,7 @@ from swarm_manager.core.data.claims import (
 )
 from swarm_manager.core.data.copies import records_of
 from swarm_manager.core.data.mounts import local_volumes
+from swarm_manager.core.data.sharing import is_kept_together
 from swarm_manager.core.data.volumes import needed_copies
 from swarm_manager.core.schedule.filters import Filter, admits
 from swarm_manager.core.schedule.nodes import NodeInfo
@@ -26,7 +27,8 @@ from swarm_manager.core.state.snapshot import View
 def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters: Sequence[Filter]) -> list[Filter]:
     """Return a filter against nodes with another slot's copy.
 
-    If no other node passes the task's `filters`, a new slot may share one. A slot that has lost its own waits.
+    If no other node passes the task's `filters`, a new slot may share one. A slot that has lost its own waits,
+    unless an affinity asks for all replicas on one node.
     """
     own = claim_of(task)
     taken: set[str] = set()
@@ -46,6 +48,9 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
     if not taken:
         return []
     has_choice = any(info.id not in taken and not info.facts.refusal and admits(info, filters) for info in nodes)
+    service = view.services.get(task.service_id)
+    if service is not None and is_kept_together(service):
+        forbidden.clear()
     avoided = taken if has_choice else forbidden
     words = "the data of another replica (add a node, or scale down and remove the copy that becomes unused)"
     return [Filter(lambda info: info.id not in avoided, f"has {words}", f"have {words}", is_static=True)]

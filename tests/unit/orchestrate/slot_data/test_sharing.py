@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Cluster, Service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -175,6 +176,17 @@ def test_a_dependency_that_runs_already_changes_nothing():
     cluster.update("web", replicas=3)
     cluster.deploy({"backup": user(after=["db"])})
     assert cluster.copies() == 3
+
+
+def test_replicas_whose_copies_were_deleted_join_with_an_affinity():
+    cluster = Deployed({"web": user(3)})
+    cluster.scale("web", 1)
+    (volume,) = map(copy_of, cluster.snapshot.volumes.values())
+    volume.displaced.extend(volume.data[1:])  # as `volume rm --node` leaves it
+    del volume.data[1:]
+    cluster.put(volume)
+    cluster.scale("web", 3, **affinity("web"))
+    assert cluster.nodes_of("web") == [volume.data[0].node_id] * 3
 
 
 def test_a_volume_gets_no_mark_until_the_upgrade_is_finalized():
