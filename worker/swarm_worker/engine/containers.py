@@ -20,13 +20,14 @@ from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.engine.early_checks import with_early_checks
 from swarm_worker.engine.first_network import despite_lost_first_network
-from swarm_worker.engine.folder_volumes import deleting_unwritten, giving_owners
+from swarm_worker.engine.folder_volumes import giving_owners
 from swarm_worker.engine.images import DockerImages, id_start
 from swarm_worker.engine.log_settings import EngineLogSettings
 from swarm_worker.engine.mac_addresses import correct_mac_addresses
 from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
+from swarm_worker.engine.removal import remove_container
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch, with_last_output
 from swarm_worker.net.kernel.host import LastingPorts
 from swarm_worker.net.plan import mac_of
@@ -189,14 +190,7 @@ class DockerRuntime:
 
     def remove(self, container_id: str) -> None:
         """See `Runtime.remove`."""
-        with contextlib.suppress(NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
-            inspected = client.inspect_container(container_id)
-            kept, disposable = split_by_data(inspected)
-            with deleting_unwritten(self._api, inspected):
-                client.remove_container(container_id, v=not kept, force=True)
-            if kept:
-                for name in disposable:
-                    client.remove_volume(name)
+        remove_container(self._api, container_id, force=True)
 
     def _body(self, order: CreateOrder) -> spec.Json:
         with self._api.call(SHORT_TIMEOUT_S):  # agrees on the API version, which the body depends on

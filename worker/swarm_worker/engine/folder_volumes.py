@@ -1,7 +1,6 @@
-"""The engine's side of the volumes that stand for a project's folders: their first owner, and their removal."""
+"""The engine's side of the volumes that stand for a project's folders, and their first owner."""
 
 import os
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,15 +12,14 @@ from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import FileTarget
 
-from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.parse import Json
-from swarm_worker.tasks.runtime import NotFoundError, RefusedError
-from swarm_worker.volumes.sent_list import FolderVolume, may_be_deleted
-
-_removing = threading.Lock()  # a container that writes stays until the volume's fate is decided
+from swarm_worker.tasks.runtime import NotFoundError
+from swarm_worker.volumes.sent_list import FolderVolume
 
 
-def _mounts(inspected: Json) -> list[Json]:
+def folder_mounts(inspected: Json) -> list[Json]:
+    """Return the mounts of such volumes that a task's container has."""
     if naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}):
         return []
     local = (mount for mount in inspected.get("Mounts") or () if mount.get("Driver") == "local")
@@ -30,23 +28,9 @@ def _mounts(inspected: Json) -> list[Json]:
 
 def folder_volumes(inspected: Json) -> Iterator[FolderVolume]:
     """Yield those that a started container may write."""
-    for mount in _mounts(inspected) if inspected["State"]["Status"] != "created" else ():
+    for mount in folder_mounts(inspected) if inspected["State"]["Status"] != "created" else ():
         if mount["RW"]:
             yield FolderVolume(canonical(mount["Destination"]), on_machine(mount["Source"]))
-
-
-@contextmanager
-def deleting_unwritten(api: DockerApi, inspected: Json) -> Iterator[None]:
-    """Delete the unwritten volumes of a container that the block removes, unless another container has them."""
-    if not (mounts := _mounts(inspected)):
-        yield
-        return
-    with _removing:
-        yield
-        for mount in mounts:
-            with suppress(OSError, NotFoundError, RefusedError), api.call(LONG_TIMEOUT_S) as client:
-                if may_be_deleted(on_machine(mount["Source"])):
-                    client.remove_volume(mount["Name"])
 
 
 @contextmanager

@@ -18,7 +18,7 @@ from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError,
 
 _MOVED, _NOT_FOUND, _UNAVAILABLE, _FIRST_ERROR = 301, 404, 503, 400
 _HEADERS_LIMIT = 64 * 1024
-_DELETE_TIMEOUT_S = 600.0  # the engine answers when all files are gone, and there may be millions
+DELETE_TIMEOUT_S = 600  # the engine answers when all files are gone, and there may be millions
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -47,7 +47,7 @@ class EngineHttp:
     async def delete(self, path: str, **parameters: str) -> None:
         """Delete an object; one that is gone already is fine."""
         with suppress(NotFoundError):
-            async with self.request("DELETE", path, params=parameters, timeout_s=_DELETE_TIMEOUT_S) as response:
+            async with self.request("DELETE", path, params=parameters, timeout_s=DELETE_TIMEOUT_S) as response:
                 await response.read()
 
     @asynccontextmanager

@@ -45,6 +45,7 @@ from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.early_checks import is_in_long_start
 from swarm_worker.engine.process_watch import ProcessWatch
+from swarm_worker.engine.removal import VolumeSweeper
 from swarm_worker.shutdown import is_shutting_down
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
 
@@ -75,6 +76,7 @@ class EngineWatch:
         self._notify = listener
         self.processes = ProcessWatch(listener)
         self.volumes = AnonymousVolumeWatch(listener)
+        self._sweeper = VolumeSweeper(api)
         self._ping_timeout_s = ping_timeout_s
         self._node_id = node_id
         self._stray_ids: set[str] = set()  # the only containers of other nodes whose events count
@@ -93,12 +95,14 @@ class EngineWatch:
         self._thread.start()
         self._pinger.start()
         threading.Thread(target=self.volumes.run, name="volume-watch", daemon=True).start()
+        threading.Thread(target=self._sweeper.run, name="volume-sweep", daemon=True).start()
 
     def close(self) -> None:
         """Stop; the threads end soon afterwards."""
         self._closing.set()
         self.processes.close()
         self.volumes.close()
+        self._sweeper.close()
         self._close_stream()
 
     def resync(self) -> None:
@@ -187,6 +191,7 @@ class EngineWatch:
             self._notify(EngineUp(tuple(self._with_cause_of_exit(containers)), running_strays))
             for container in containers:
                 self.processes.add(container)
+            self._sweeper.request()
 
     def _with_cause_of_exit(self, containers: list[Container]) -> list[Container]:
         """The containers; those that exited say whether they were stopped or interrupted."""
@@ -226,6 +231,7 @@ class EngineWatch:
             self.volumes.finish(container_id)
             self._polled.pop(container_id, None)
             self._notify(ContainerGone(task_id, container_id))
+            self._sweeper.request()
         elif action in ("pause", "unpause"):
             self._polled[container_id] = task_id
             self._notify(PauseChanged(task_id, container_id, action == "pause"))

@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import Protocol
 
 from swarm_api.dispatcher_pb2 import Assignment
@@ -80,8 +79,7 @@ class ContainerRpcs:
         """Remove a task's container, and keep its log. The engine refuses if it runs."""
         if self._log_keeper:
             await self._log_keeper.keep(container_id)
-        with suppress(NotFoundError):  # the deletion of its other volume was faster; callers take this error for theirs
-            await containers.remove(self._engine, container_id)
+        await containers.remove(self._engine, container_id)
 
     async def _pid(self, task_id: str) -> int:
         """The first process of the task's container, which runs."""

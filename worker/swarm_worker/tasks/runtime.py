@@ -169,7 +169,7 @@ class Runtime(Protocol):
         """Yield the last entries of a log, some at a time, as Docker's frames with their times."""
 
     def remove(self, container_id: str) -> None:
-        """Remove it, even while it runs, and its anonymous volumes without data. Does nothing if it is gone."""
+        """Remove it, even while it runs, and its volumes without data. Does nothing if it is gone."""
 
     def close(self) -> None:
         """Stop watching. Containers keep running."""

@@ -17,10 +17,9 @@ from swarm_api.containers_pb2 import (
     TerminalSize,
 )
 
-from swarm_worker.engine.anonymous_volumes import split_by_data
-from swarm_worker.engine.calls import volumes
 from swarm_worker.engine.calls.execs import key_names
-from swarm_worker.engine.http import EngineHttp, Streams
+from swarm_worker.engine.http import DELETE_TIMEOUT_S, EngineHttp, Streams
+from swarm_worker.engine.removal import remove_container
 
 #: Waits for the end of a container, and returns its exit code.
 Exit = Callable[[], Awaitable[int]]
@@ -114,12 +113,8 @@ async def stop(engine: EngineHttp, container_id: str) -> None:
 
 
 async def remove(engine: EngineHttp, container_id: str) -> None:
-    """Remove the container and its anonymous volumes without data; the engine refuses if it runs."""
-    kept, disposable = await asyncio.to_thread(split_by_data, await engine.get(f"/containers/{container_id}/json"))
-    await engine.delete(f"/containers/{container_id}", v="0" if kept else "1")
-    if kept:
-        for name in disposable:
-            await volumes.remove(engine, name)
+    """Remove the container and its volumes without data; the engine refuses if it runs."""
+    await asyncio.to_thread(remove_container, engine.api, container_id, force=False, timeout_s=DELETE_TIMEOUT_S)
 
 
 async def processes(engine: EngineHttp, container_id: str, ps_options: str) -> ListProcessesResponse:
