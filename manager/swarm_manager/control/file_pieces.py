@@ -1,13 +1,16 @@
 """Completes a deploy that names its files by digests (`swarm_api.spec._outlines`).
 
 A piece comes from what the stack has stored, or from SendFilePieces.  Sent pieces are no state: they wait in the
-leader's memory, for the caller and the stack that they came with.
+leader's memory, for the caller and the stack that they came with.  When that memory is full, the team that has the
+most of it loses its oldest pieces.
 """
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, SendFilePiecesRequest
 from swarm_api.kinds import CONFIG, SERVICE, STACK, name_of
@@ -23,6 +26,8 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, DeniedError
 from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.servicers import ServicerBase
 
 _MAX_DEPLOY_BYTES = 24 * 2**20  # as for a request that has its files
 _MAX_WAITING_BYTES = 4 * _MAX_DEPLOY_BYTES
@@ -34,6 +39,7 @@ _KEEP_S = 600.0  # for a build between the dry run and the deploy, or for a user
 @dataclass(slots=True)
 class _Upload:
     expiry: asyncio.TimerHandle
+    team: tuple[str, str]
     pieces: dict[bytes, bytes] = field(default_factory=dict)
     size_bytes: int = 0
 
@@ -49,17 +55,18 @@ class FilePieces:
         require(view, ["update", "create"], STACK.noun, request.stack)
         if any(len(piece) > PIECE_BYTES for piece in request.pieces):
             raise BadRequestError(f"A piece of a file may have at most {PIECE_BYTES // 1024} KiB.")
-        self._keep(request.stack, self._take(request.stack) | {digest_of(piece): piece for piece in request.pieces})
+        self._keep(
+            view, request.stack, self._take(request.stack) | {digest_of(piece): piece for piece in request.pieces}
+        )
 
     async def complete(self, view: View, request: DeployStackRequest) -> DeployStackRequest | DeployStackResponse:
         """Return the request with the data of its configs, or the answer that asks for the missing pieces."""
         if not request.outlines:
             return request
-        require(view, ["update", "create"], STACK.noun, request.name)
         digests = digests_in(request.outlines)
         wanted = dict.fromkeys(digests)
         pieces = {digest: piece for digest, piece in self._take(request.name).items() if digest in wanted}
-        self._keep(request.name, dict(pieces))
+        self._keep(view, request.name, dict(pieces))
         if len(pieces) < len(wanted):
             pieces |= await asyncio.to_thread(_find, list(_stored_files(view, request.name)), wanted)
         if missing := [digest for digest in wanted if digest not in pieces]:
@@ -72,6 +79,11 @@ class FilePieces:
         """Drop the caller's pieces for a stack that has them now."""
         self._take(stack)
 
+    def forget_all(self, stack: str) -> None:
+        """Drop every caller's pieces for a stack whose files are deleted."""
+        for key in [key for key in self._uploads if key[1] == stack]:
+            self._drop(key)
+
     def _take(self, stack: str) -> dict[bytes, bytes]:
         return self._drop((caller().id, stack))
 
@@ -82,18 +94,38 @@ class FilePieces:
         upload.expiry.cancel()
         return upload.pieces
 
-    def _keep(self, stack: str, pieces: dict[bytes, bytes]) -> None:
+    def _keep(self, view: View, stack: str, pieces: dict[bytes, bytes]) -> None:
         if not pieces:
             return
         key = (caller().id, stack)
         expiry = asyncio.get_running_loop().call_later(_KEEP_S, self._drop, key)
-        self._uploads[key] = _Upload(expiry, pieces, sum(len(piece) + _ENTRY_BYTES for piece in pieces.values()))
-        while self._is_over_limit():
-            self._drop(next(iter(self._uploads)))
+        size_bytes = sum(len(piece) + _ENTRY_BYTES for piece in pieces.values())
+        self._uploads[key] = _Upload(expiry, _team(view, stack), pieces, size_bytes)
+        self._trim(_MAX_WAITING_BYTES, lambda upload: upload.size_bytes)
+        self._trim(_MAX_UPLOADS, lambda _: 1)
 
-    def _is_over_limit(self) -> bool:
-        size_bytes = sum(upload.size_bytes for upload in self._uploads.values())
-        return size_bytes > _MAX_WAITING_BYTES or len(self._uploads) > _MAX_UPLOADS
+    def _trim(self, limit: int, cost_of: Callable[[_Upload], int]) -> None:
+        """Drop the oldest upload of the team with the highest cost, until all costs together are within the limit."""
+        while sum(map(cost_of, self._uploads.values())) > limit:
+            costs: Counter[tuple[str, str]] = Counter()
+            for upload in self._uploads.values():
+                costs[upload.team] += cost_of(upload)
+            largest = max(costs, key=costs.__getitem__)
+            self._drop(next(key for key, upload in self._uploads.items() if upload.team == largest))
+
+
+class PiecesServicer(ServicerBase):
+    """A servicer whose RPCs share the waiting pieces."""
+
+    @cached_property
+    def _pieces(self) -> FilePieces:
+        return FilePieces()
+
+
+def _team(view: View, stack: str) -> tuple[str, str]:
+    """Return whose share the caller's pieces count against. All users and follows of a namespace have one share."""
+    namespace = grants(view).namespace_for(stack)
+    return ("namespace", namespace) if namespace else ("user", caller().id)
 
 
 def _stored_files(view: View, stack: str) -> Iterator[list[ConfigSpec]]:

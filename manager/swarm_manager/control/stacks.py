@@ -28,12 +28,13 @@ from swarm_manager.control import stack_history
 from swarm_manager.control.archive_parts import after_uploads, store_parts
 from swarm_manager.control.checks import follow_checks
 from swarm_manager.control.checks.budget_checks import held_updates
+from swarm_manager.control.checks.foreign_names import require_foreign_names
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.deployment import Deployment, written_services
-from swarm_manager.control.file_pieces import FilePieces
+from swarm_manager.control.file_pieces import PiecesServicer
 from swarm_manager.control.image_notes import record_images
-from swarm_manager.control.permitted import find, select
+from swarm_manager.control.permitted import find, require, select
 from swarm_manager.control.preparation import Prepared, PreparingServicer
 from swarm_manager.control.references import visible_members
 from swarm_manager.control.service_logins import store_login
@@ -57,16 +58,12 @@ def _platforms(changes: ChangeSetBuilder, prepared: Prepared[DeployStackRequest]
     return others | {name: learned[owner] for name, owner in owners.items() if owner in learned}
 
 
-class StackRpcs(PreparingServicer):
+class StackRpcs(PreparingServicer, PiecesServicer):
     """ListStacks, DeployStack, SendFilePieces, GetStackHistory, RollbackStack."""
 
     @cached_property
     def _compose(self) -> ComposeLoader:
         return ComposeLoader(self._store)
-
-    @cached_property
-    def _pieces(self) -> FilePieces:
-        return FilePieces()
 
     async def ListStacks(self, request: ListRequest) -> ListStacksResponse:
         """All stacks, and how many services each has."""
@@ -81,6 +78,7 @@ class StackRpcs(PreparingServicer):
 
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
+        require(self._store.snapshot, ["update", "create"], STACK.noun, request.name)
         complete = await self._pieces.complete(self._store.snapshot, request)
         if isinstance(complete, DeployStackResponse):
             return complete
@@ -95,6 +93,7 @@ class StackRpcs(PreparingServicer):
         check_spec(request)
         follow_checks.admit_request(self._store.snapshot, request)
         loaded, warnings = await self._compose.load(request)
+        require_foreign_names(self._store.snapshot, loaded)
         is_run = request.HasField("one_off")
         prepared = await self._prepare(without_running(await self._view(), loaded) if is_run else loaded)
         if prepared.are_images_pending:

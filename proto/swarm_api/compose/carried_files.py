@@ -24,6 +24,7 @@ from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders, SentBind, is_empty
 from swarm_api.control_pb2 import NestedMount, SentFolder
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec._folder_names import folder_namespace
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, references_to, split
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
@@ -151,7 +152,7 @@ class CarriedFiles:
         name = "project" if is_project else path.name
         readable = re.sub(r"[^A-Za-z0-9.-]+", "-", name)[-_READABLE:].strip("-.") or "file"
         digest = path_digest(os.path.relpath(path, project))
-        return f"{self.names.stack[: 62 - _READABLE - 9]}_{readable}-{digest}"
+        return f"{folder_namespace(self.names.stack)}_{readable}-{digest}"
 
 
 def is_for_data(source: Path, files: FileSource = DISK) -> bool:
