@@ -2703,6 +2703,7 @@ class PlaceVolumeRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    UPLOAD_FOR_STACK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """of the volume"""
     node: _builtins.str
@@ -2711,6 +2712,8 @@ class PlaceVolumeRequest(_message.Message):
     """a repeated request with the same id is done once"""
     source: _builtins.str
     """the node of the copy that they replace; needed if several are out of reach"""
+    upload_for_stack: _builtins.str
+    """as in RestoreVolumeRequest"""
     def __init__(
         self,
         *,
@@ -2718,10 +2721,11 @@ class PlaceVolumeRequest(_message.Message):
         node: _builtins.str = ...,
         request_id: _builtins.str = ...,
         source: _builtins.str = ...,
+        upload_for_stack: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node", "request_id", b"request_id", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node", "request_id", b"request_id", "source", b"source", "upload_for_stack", b"upload_for_stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

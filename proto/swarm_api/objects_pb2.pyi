@@ -3663,6 +3663,7 @@ class Volume(_message.Message):
     OF_CONTAINERS_FIELD_NUMBER: _builtins.int
     IS_SHARED_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
+    BEGAN_AS_UPLOAD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
@@ -3674,6 +3675,8 @@ class Volume(_message.Message):
     """Several services began it together, so further replicas join its copies unless they are kept apart."""
     shown_name: _builtins.str
     """only in answers: the service and path that stand for an anonymous volume"""
+    began_as_upload: _builtins.bool
+    """the upload of a project's folder made this record, ahead of its deploy"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -3733,15 +3736,20 @@ class Volume(_message.Message):
         of_containers: _builtins.bool = ...,
         is_shared: _builtins.bool | None = ...,
         shown_name: _builtins.str | None = ...,
+        began_as_upload: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "began_as_upload", b"began_as_upload", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "began_as_upload", b"began_as_upload", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__began_as_upload: _TypeAlias = _typing.Literal["began_as_upload"]  # noqa: Y015
+    _WhichOneofArgType__began_as_upload: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload"]  # noqa: Y015
     _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
     _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
     _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
     _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__began_as_upload) -> _WhichOneofReturnType__began_as_upload | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
     @_typing.overload

@@ -314,6 +314,7 @@ class RestoreVolumeRequest(_message.Message):
     CHUNK_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     UPLOAD_ID_FIELD_NUMBER: _builtins.int
+    UPLOAD_FOR_STACK_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """this and all but the chunk: in the first request"""
@@ -325,6 +326,8 @@ class RestoreVolumeRequest(_message.Message):
     """set by the manager: files may have attributes that only a privileged container can set"""
     upload_id: _builtins.str
     """the files wait next to the volume for the deploy that names this id"""
+    upload_for_stack: _builtins.str
+    """a new volume belongs to this stack, whose deploy has asked for the files"""
     source: _builtins.str
     """the node of the copy to replace; needed if several are out of reach"""
     @_builtins.property
@@ -338,11 +341,12 @@ class RestoreVolumeRequest(_message.Message):
         chunk: Global___VolumeChunk | None = ...,
         privileged: _builtins.bool = ...,
         upload_id: _builtins.str = ...,
+        upload_for_stack: _builtins.str = ...,
         source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "source", b"source", "upload_id", b"upload_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "source", b"source", "upload_for_stack", b"upload_for_stack", "upload_id", b"upload_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

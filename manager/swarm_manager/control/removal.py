@@ -6,6 +6,7 @@ from typing import Any
 from swarm_api.control_pb2 import (
     DeleteVolumesRequest,
     DeleteVolumesResponse,
+    KeptFolder,
     RemoveStackRequest,
     RemoveStackResponse,
     StackChange,
@@ -25,12 +26,14 @@ from swarm_api.kinds import (
     name_of,
 )
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec.archives import is_part
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_manager.control.archive_parts import keep_folders
 from swarm_manager.control.checks.follow_checks import take_down
+from swarm_manager.control.file_pieces import PiecesServicer
 from swarm_manager.control.image_notes import note_before_down
 from swarm_manager.control.permitted import described, find, require, sees, visible
 from swarm_manager.control.pruning import refuse_needed_volume
@@ -52,12 +55,11 @@ from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
-from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
 
-class RemovalRpcs(ServicerBase):
+class RemovalRpcs(PiecesServicer):
     """RemoveStack, DeleteVolumes."""
 
     async def RemoveStack(self, request: RemoveStackRequest) -> RemoveStackResponse:
@@ -68,7 +70,10 @@ class RemovalRpcs(ServicerBase):
 
         if request.dry_run:
             return await rehearse(self._store, decide)
-        return await write(self._store, request, RemoveStackResponse, decide)
+        response = await write(self._store, request, RemoveStackResponse, decide)
+        if request.as_project and request.remove_volumes and not request.services:
+            self._pieces.forget_all(request.id)
+        return response
 
     async def DeleteVolumes(self, request: DeleteVolumesRequest) -> DeleteVolumesResponse:
         """Begin to delete all of these volumes, or none."""
@@ -122,17 +127,23 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
         if not removal.kept:
             changes.delete(stack)
     elif request.remove_volumes and not request.services:
-        response.changes.extend(_remove_kept_files(view, changes, name))
+        response.changes.extend(_remove_sent_files(view, changes, name))
     for volume, reason in removal.volumes(visible(view, VOLUME)):
-        if reason:
+        is_sent = not request.services and _is_unused_upload(volume)
+        if reason and not is_sent:
             response.changes.append(_kept(volume, reason))
             continue
         try:
-            response.warnings.extend(delete_volume(view, changes, volume, removed_services=removed))
+            response.warnings.extend(delete_volume(view, changes, volume, defer=is_sent, removed_services=removed))
             response.changes.append(_removed(volume))
         except RefusedError as error:
             response.errors.append(str(error))
     return response
+
+
+def _is_unused_upload(volume: Volume) -> bool:
+    """Say whether an upload made the volume, and its deploy never came. Any use of a volume changes its record."""
+    return volume.began_as_upload and volume.meta.updated_at == volume.meta.created_at
 
 
 def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:
@@ -197,7 +208,8 @@ def _keep_files(
     """Keep the files that only the cluster may have. Return the names of their configs, and what to tell of them."""
     earlier = kept_folders(stack_configs(view, stack)).values()
     if request.remove_volumes:
-        return config_names(stack, earlier if request.services else ()), []
+        of_others = (folder for folder in earlier if not _goes_with(view, stack, folder, services))
+        return config_names(stack, of_others if request.services else ()), []
     staying = (service for service in members_of(view, SERVICE, stack) if name_of(service) not in services)
     folders = folders_to_keep(view, stack, staying).values()
     records = zip(keep_folders(view, changes, stack, folders), folders, strict=True)
@@ -205,10 +217,22 @@ def _keep_files(
     return config_names(stack, folders), told
 
 
-def _remove_kept_files(view: View, changes: ChangeSetBuilder, stack: str) -> Iterator[StackChange]:
+def _goes_with(view: View, stack: str, folder: KeptFolder, services: Collection[str]) -> bool:
+    """Say whether some of these services mount the folder's files, and no other service does."""
+    users = {
+        name_of(service)
+        for service in members_of(view, SERVICE, stack)
+        if {file.config_name for file in service.spec.task.container.configs}.issuperset(folder.parts)
+    }
+    return bool(users) and users.issubset(services)
+
+
+def _remove_sent_files(view: View, changes: ChangeSetBuilder, stack: str) -> Iterator[StackChange]:
+    """Delete the files of a stack that is not deployed: what `down` has kept, and what a broken-off deploy stored."""
     names = config_names(stack, kept_folders(stack_configs(view, stack)).values())
     for config in members_of(view, CONFIG, stack):
-        if name_of(config) in names and not users_of(view, config.id):
+        is_sent = is_part(config.spec) or name_of(config) in names
+        if is_sent and not users_of(view, config.id):
             changes.delete(config)
             yield _removed(config)
 

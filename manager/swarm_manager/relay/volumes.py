@@ -7,7 +7,7 @@ from functools import partial
 
 from google.protobuf.message import DecodeError
 from swarm_api.control_pb2 import PlaceVolumeRequest, PlaceVolumeResponse
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import STACK, VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_folder
@@ -100,6 +100,8 @@ class VolumeDataRpcs:
         view = await self._store.catch_up()
         volume = volume_to_restore(view, first.volume)
         self._require_throughout("update", name_of(volume))
+        if first.upload_for_stack:  # recording it would fail only after the node has the files
+            require(view, ["update"], STACK.noun, first.upload_for_stack)
         if cluster_version(view.cluster) < Release(0, 3):  # a leader of 0.2 cannot record another place
             node_with_data(view, volume, first.node, "--node")
         place = restore_place(view, volume, first.node, first.source)
@@ -115,10 +117,11 @@ class VolumeDataRpcs:
                 raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
             if first.upload_id or cluster_version(view.cluster) < Release(0, 3):
                 return RestoreVolumeResponse()
-            return RestoreVolumeResponse(warnings=(await self._record(first.volume, place)).warnings)
+            return RestoreVolumeResponse(warnings=(await self._record(first, place)).warnings)
 
-    async def _record(self, name: str, place: RestorePlace) -> PlaceVolumeResponse:
-        request = PlaceVolumeRequest(name=name, node=place.node_id, source=place.source_id)
+    async def _record(self, first: RestoreVolumeRequest, place: RestorePlace) -> PlaceVolumeResponse:
+        request = PlaceVolumeRequest(name=first.volume, node=place.node_id, source=place.source_id)
+        request.upload_for_stack = first.upload_for_stack
         if self._ask is None:
             return await write(self._store, request, PlaceVolumeResponse, partial(record_restore, request=request))
         return PlaceVolumeResponse.FromString(await self._ask("/swarm.v1.Control/PlaceVolume", request))

@@ -22,11 +22,11 @@ _PROGRESS_INTERVAL_S = 2.0
 _KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 
 
-def upload_folder(client: Client, folder: SentFolder, order: FolderUpload, progress: Progress) -> None:
+def upload_folder(client: Client, stack: str, folder: SentFolder, order: FolderUpload, progress: Progress) -> None:
     """Send all of the data or none, and note that in `folder`. Raises ComposeError and the client's errors."""
     folder.upload_id = new_id()
     upload_id = folder.upload_id if order.replaces else ""
-    request = RestoreVolumeRequest(volume=order.volume, node=order.node, upload_id=upload_id)
+    request = RestoreVolumeRequest(volume=order.volume, node=order.node, upload_id=upload_id, upload_for_stack=stack)
     try:
         _send(client, _Reader(folder, order), request, progress)
     except OSError as error:

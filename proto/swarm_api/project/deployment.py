@@ -109,7 +109,7 @@ def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress:
     while (response := client.stacks.deploy(request, on_sent=on_sent, on_stored=on_stored)).HasField("upload"):
         if (folder := offered.pop(response.upload.folder, None)) is None:
             raise ComposeError(f"The volume {response.upload.volume} was removed during the deploy; deploy again.")
-        upload_folder(client, folder, response.upload, progress)
+        upload_folder(client, request.name, folder, response.upload, progress)
     return response
 
 

@@ -24,7 +24,11 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {"DeployStackRequest.plain_volumes"}
+HARMLESS: set[str] = {
+    "DeployStackRequest.plain_volumes",
+    "PlaceVolumeRequest.upload_for_stack",  # the volume then stays after `down --volumes`, as before
+    "RestoreVolumeRequest.upload_for_stack",
+}
 
 
 def requests() -> dict[str, set[str]]:
