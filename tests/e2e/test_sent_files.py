@@ -1,4 +1,4 @@
-"""Large mounted files on real engines."""
+"""Mounted files on real engines: large ones, and their deletion."""
 
 import os
 from hashlib import sha256
@@ -56,3 +56,59 @@ def test_files_outlast_their_leader_a_move_and_a_rollback(testbed: Testbed, tmp_
     swarm.cli("down", "-f", file, "-p", "sent")
     left = [config["spec"]["annotations"]["name"] for config in swarm.ask("config", "ls")["configs"]]
     assert [name for name in left if name.startswith("sent_") and not name.endswith(".image")] == []
+
+
+KEYS_FILE = """
+services:
+  app:
+    image: busybox:local
+    stop_signal: SIGKILL
+    command: sleep 100000
+    volumes: ["./conf:/conf", "./certs:/certs:ro", "db:/db"]
+volumes: {db: {}}
+"""
+
+
+@pytest.mark.soak
+def test_down_with_volumes_leaves_no_sent_file_on_any_node(testbed: Testbed, tmp_path: Path) -> None:
+    hosts = testbed.renew(3, TEST_IMAGES)
+    swarm = Swarm(hosts, managers=1)
+    swarm.form()
+    _, home, other = hosts
+    for folder in ("conf", "certs"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "tls.key").write_text("private")
+    (tmp_path / ".gitignore").write_text("tls.key")
+    (tmp_path / "compose.yaml").write_text(KEYS_FILE)
+
+    def compose(project: str, *words: str) -> None:
+        swarm.cli("compose", "-f", tmp_path / "compose.yaml", "-p", project, *words)
+
+    def copies() -> list[str]:
+        names = (name for host in hosts for name in host.run(["docker", "volume", "ls", "-q"]).stdout.split())
+        return sorted(name.partition("_")[0] for name in names if "_conf-" in name)
+
+    for host in (hosts[0], other):
+        swarm.cli("node", "update", "--availability", "pause", host.name)
+    projects = ["moved", "pruned", "removed", "offline", "written"]
+    for project in projects:
+        compose(project, "up", "-d", "--wait")
+    assert copies() == sorted(projects)
+    swarm.cli("node", "update", "--availability", "active", other.name)
+
+    swarm.cli("volume", "move", "moved_db", other.name)
+    compose("written", "exec", "-T", "app", "touch", "/conf/rows")
+    compose("pruned", "stop")
+    home.run(["docker", "container", "prune", "--force", "--filter", "label=com.docker.stack.namespace=pruned"])
+    compose("removed", "run", "--rm", "-T", "app", "true")
+    compose("removed", "rm", "--stop", "--force")
+    for project in ("moved", "pruned", "removed", "written"):
+        compose(project, "down", "--volumes")
+    swarm.wait(lambda: copies() == ["offline", "written"], "the deletion of the unwritten copies", 60)
+
+    home.power_off()
+    swarm.cli("down", "-p", "offline", "--volumes", "--detach", check=False)
+    home.power_on()
+    swarm.wait(lambda: copies() == ["written"], "the deletion on the node that was down", 120)
+    left = [config["spec"]["annotations"]["name"] for config in swarm.ask("config", "ls")["configs"]]
+    assert [name for name in left if not name.endswith(".image")] == []
