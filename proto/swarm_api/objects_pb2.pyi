@@ -3398,6 +3398,7 @@ class Volume(_message.Message):
         PROVEN_IDS_FIELD_NUMBER: _builtins.int
         IS_TEMPORARY_FIELD_NUMBER: _builtins.int
         ORIGINAL_ID_FIELD_NUMBER: _builtins.int
+        AWAITS_DEPLOY_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
@@ -3416,6 +3417,8 @@ class Volume(_message.Message):
         """of a folder, when it was last seen; see FoundData"""
         original_id: _builtins.str
         """of a folder that another has replaced, until it is back or a user accepts that"""
+        awaits_deploy: _builtins.bool
+        """it has only the upload of a project's folder, which no deploy has taken yet"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -3447,15 +3450,20 @@ class Volume(_message.Message):
             proven_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
             is_temporary: _builtins.bool | None = ...,
             original_id: _builtins.str | None = ...,
+            awaits_deploy: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "created_at", b"created_at", "is_temporary", b"is_temporary", "original_id", b"original_id"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy", "_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "awaits_deploy", b"awaits_deploy", "created_at", b"created_at", "is_temporary", b"is_temporary", "original_id", b"original_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_temporary", b"is_temporary", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "original_id", b"original_id", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy", "_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "awaits_deploy", b"awaits_deploy", "created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_temporary", b"is_temporary", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "original_id", b"original_id", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__awaits_deploy: _TypeAlias = _typing.Literal["awaits_deploy"]  # noqa: Y015
+        _WhichOneofArgType__awaits_deploy: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy"]  # noqa: Y015
         _WhichOneofReturnType__is_temporary: _TypeAlias = _typing.Literal["is_temporary"]  # noqa: Y015
         _WhichOneofArgType__is_temporary: _TypeAlias = _typing.Literal["_is_temporary", b"_is_temporary"]  # noqa: Y015
         _WhichOneofReturnType__original_id: _TypeAlias = _typing.Literal["original_id"]  # noqa: Y015
         _WhichOneofArgType__original_id: _TypeAlias = _typing.Literal["_original_id", b"_original_id"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__awaits_deploy) -> _WhichOneofReturnType__awaits_deploy | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__is_temporary) -> _WhichOneofReturnType__is_temporary | None: ...
         @_typing.overload
@@ -3663,7 +3671,6 @@ class Volume(_message.Message):
     OF_CONTAINERS_FIELD_NUMBER: _builtins.int
     IS_SHARED_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
-    BEGAN_AS_UPLOAD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
@@ -3675,8 +3682,6 @@ class Volume(_message.Message):
     """Several services began it together, so further replicas join its copies unless they are kept apart."""
     shown_name: _builtins.str
     """only in answers: the service and path that stand for an anonymous volume"""
-    began_as_upload: _builtins.bool
-    """the upload of a project's folder made this record, ahead of its deploy"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -3736,20 +3741,15 @@ class Volume(_message.Message):
         of_containers: _builtins.bool = ...,
         is_shared: _builtins.bool | None = ...,
         shown_name: _builtins.str | None = ...,
-        began_as_upload: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "began_as_upload", b"began_as_upload", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "began_as_upload", b"began_as_upload", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__began_as_upload: _TypeAlias = _typing.Literal["began_as_upload"]  # noqa: Y015
-    _WhichOneofArgType__began_as_upload: _TypeAlias = _typing.Literal["_began_as_upload", b"_began_as_upload"]  # noqa: Y015
     _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
     _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
     _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
     _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
-    @_typing.overload
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__began_as_upload) -> _WhichOneofReturnType__began_as_upload | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
     @_typing.overload

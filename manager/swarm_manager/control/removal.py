@@ -142,8 +142,8 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
 
 
 def _is_unused_upload(volume: Volume) -> bool:
-    """Say whether an upload made the volume, and its deploy never came. Any use of a volume changes its record."""
-    return volume.began_as_upload and volume.meta.updated_at == volume.meta.created_at
+    """Say whether an upload made the volume, its deploy never came, and no task has had it in another way."""
+    return bool(volume.data) and all(copy.awaits_deploy and not copy.users for copy in volume.data)
 
 
 def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:

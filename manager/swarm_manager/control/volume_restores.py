@@ -120,7 +120,7 @@ def record_restore(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRe
     else:
         if request.upload_for_stack and cluster_version(view.cluster) >= Release(0, 7):
             changed.spec.annotations.labels[STACK_LABEL] = request.upload_for_stack
-            changed.began_as_upload = True
+            changed.data[0].awaits_deploy = True
             check_spec(changed.spec)
         changes.create(changed)
     if source_id in ("", node_id):

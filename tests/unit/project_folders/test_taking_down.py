@@ -1,15 +1,18 @@
 """`down --volumes` leaves no sent file in the state or on a node, whatever happened before."""
 
+import shutil
+
 import pytest
+from swarm_api.client import replicated
 from swarm_api.client.errors import ClientError
 from swarm_api.compose.outline import outline_of
 from swarm_api.control_pb2 import DeployStackRequest, RemoveStackRequest, SendFilePiecesRequest
-from swarm_api.kinds import name_of
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.project import deploy, deployment
 from swarm_api.spec._outlines import digest_of
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.streams.volume_chunks import chunks_of
-from swarm_api.types_pb2 import NodeAvailability
+from swarm_api.types_pb2 import Mount, NodeAvailability
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest
 from swarm_manager.errors import RefusedError
 
@@ -64,6 +67,9 @@ class Shop:
             patch.setattr(deployment, "upload_folder", upload_and_end)
             with pytest.raises(KeyboardInterrupt):
                 self.up()
+        volume = self.world.cluster.get(VOLUME, *self.volumes())
+        volume.data[0].id = "as the leader soon learns from the node"
+        self.world.cluster.put(volume)
 
     def node(self):
         return self.world.cluster.running("shop_web")[0].node_id
@@ -270,8 +276,22 @@ def test_an_upload_that_a_service_has_had_stays(shop):
 
 
 @pytest.mark.rest
-def test_files_that_a_user_has_restored_under_the_name_of_an_upload_stay(shop):
-    request = RestoreVolumeRequest(volume="shop_pg-01234567.00000000", node="n1")
+def test_an_upload_that_another_service_has_mounted_stays(shop):
+    shop.upload_without_deploy()
+    spec = replicated("other", "app")
+    spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=shop.volumes()[0], target="/pg")
+    shop.world.client.services.create(spec)
+    shop.world.client.services.remove("other")
+    shop.down(remove_volumes=True)
+    assert len(shop.volumes()) == 1
+
+
+@pytest.mark.rest
+def test_files_that_a_user_has_restored_in_the_place_of_an_upload_stay(shop):
+    shop.upload_without_deploy()
+    (volume,) = shop.world.cluster.snapshot.volumes.values()
+    shutil.rmtree(shop.world.workers[volume.data[0].node_id].folder(name_of(volume)))
+    request = RestoreVolumeRequest(volume=name_of(volume))
     shop.world.client.volumes.restore(request, chunks_of([FilePart(mode=0o40755)]))
     shop.down(remove_volumes=True)
     assert len(shop.volumes()) == 1

@@ -99,6 +99,7 @@ def adopt(copy: Copy, node_id: str) -> None:
     """Let what this node has under the volume's name be the copy: after a move, a restore, or on a user's word."""
     copy.node_id, copy.state, copy.id, copy.node_name = node_id, Copy.STATE_PRESENT, "", ""
     copy.ClearField("original_id")
+    copy.ClearField("awaits_deploy")
 
 
 def note_given_up(view: View, volume: Volume, copy: Copy | None) -> None:

@@ -73,6 +73,7 @@ def claimed_uploads(draft: Draft, services: Iterable[Service]) -> dict[str, Volu
         volume.spec.annotations.labels[STACK_LABEL] = draft.request.name
         copy = copies_of(draft.view, volume)[0]
         add_claim(copy, Claim(service, 1))
+        copy.ClearField("awaits_deploy")
         draft.findings.notes.append(
             f"Service {service} begins with the data that were uploaded to {place_of(draft.view, copy)} at "
             f"{copy.created_at.ToDatetime():%Y-%m-%d %H:%M} UTC, in the volume {name_of(volume)}."
