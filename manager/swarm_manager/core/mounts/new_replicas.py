@@ -55,7 +55,8 @@ def _about_new_volumes(view: View, service: Service) -> Iterator[str]:
         if ".Task.Slot" not in volume and _is_written(view, volume):
             yield (
                 f"The replicas of {name} get a separate volume {volume} on each node, and do not see each other's "
-                f"files. {remedy}; copies that exist by then have to be deleted with 'swarm-cli volume rm'."
+                f"files, which suits a replicated database. {remedy}; first scale to 1, and delete the other copies "
+                f"with 'swarm-cli volume rm --node NODE {volume}'."
             )
 
 
