@@ -102,10 +102,10 @@ def _starts_after_any(view: View, service: Service, users: list[Service]) -> boo
     partner = shared_service(service.spec.task)
     if any(name_of(other) == partner or _needs_company_of(service, other) for other in others):
         return True
-    # A dependency starts no earlier than any service that waits for no more than it does.
+    # A service starts after each dependency, and so after any user that waits for no more than that dependency does.
     for need in _all_needs(view, service):
         met_before = _all_needs(view, view.services[need.service_id])
-        if any(other.id == need.service_id or _needs(view, other) <= met_before for other in others):
+        if any(_needs(view, other) <= met_before for other in others):
             return True
     return False
 
