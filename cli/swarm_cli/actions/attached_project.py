@@ -30,7 +30,7 @@ STOPPED_CODE = 143  # of a process that SIGTERM has ended
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """When to stop following, apart from the end of all services."""
+    """When to stop following, apart from the end of all services whose logs are shown."""
 
     at_first_exit: bool = False
     only_failures: bool = False
@@ -98,14 +98,16 @@ class AttachedProject:
 
     def _until_end(self, ending: Ending) -> int:
         client = self._session.client
+        shown = [change.id for change in self._response.changes if change.name in self._selection.services]
+        ending_ids = [one for one in self._ids if one in shown or ending.at_first_exit or not shown]
         for answer in follow(client.connection, self._ids, since_version=client.written_version):
             exits = self._exits() if ending.at_first_exit else []
             counted = _without_awaited(exits, answer.services.values())
             if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
                 echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
                 return _code_to_return(ending, counted[0], exits)
-            if not any(_goes_on(answer, service_id) for service_id in answer.progress):
-                _refuse_failures(answer)
+            if not any(_goes_on(answer, service_id) for service_id in ending_ids):
+                _refuse_failures(answer, ending_ids)
                 return _code_to_return(ending, None, exits)
         return 0
 
@@ -137,11 +139,12 @@ def _is_given_up(answer: WaitServicesResponse, service_id: str) -> bool:
     return service is not None and (progress.dead_end or (service.lacks_restart and bool(progress.latest_failure)))
 
 
-def _refuse_failures(answer: WaitServicesResponse) -> None:
-    for service_id, progress in answer.progress.items():
+def _refuse_failures(answer: WaitServicesResponse, service_ids: Iterable[str]) -> None:
+    for service_id in service_ids:
         if _is_given_up(answer, service_id):
+            failure = answer.progress[service_id].latest_failure
             raise CliError(
-                f"Service {name_of(answer.services[service_id])} has failed ({progress.latest_failure}), and the "
+                f"Service {name_of(answer.services[service_id])} has failed ({failure}), and the "
                 "cluster keeps trying; 'swarm-cli compose stop' ends that, and 'restart: \"no\"' runs it only once."
             )
 

@@ -3,9 +3,10 @@
 import os
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+from swarm_api.client.errors import StreamBrokenError
 from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.containers_pb2 import FindTaskResponse, ProcessEnd, ProcessInput, ProcessOutput
 from swarm_api.naming import name_in_stack, task_name
@@ -90,8 +91,23 @@ def connect_streams(call: Call, *, stdin: bool, terminal: bool) -> int:
     with ExitStack() as stack:
         outputs = stack.enter_context(closing(call(iter(given))))
         stack.callback(given.close)
-        end = _follow(outputs, on_start=lambda: stack.enter_context(raw_terminal()) if stdin and terminal else None)
+
+        def on_start() -> None:
+            stack.enter_context(_warning_of_repeats())
+            if stdin and terminal:
+                stack.enter_context(raw_terminal())
+
+        end = _follow(outputs, on_start)
     return _result(end)
+
+
+@contextmanager
+def _warning_of_repeats() -> Iterator[None]:
+    try:
+        yield
+    except StreamBrokenError:
+        warn("The process had begun, so check what it has done before you start it again.")
+        raise
 
 
 def start_detached(outputs: Iterable[ProcessOutput]) -> int:

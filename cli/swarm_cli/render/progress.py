@@ -83,7 +83,7 @@ class _ServiceLog:
             self._reason, self._reason_since = service.waiting_for, now
         patience_s = _LONG_WAIT_S if now - self._reason_since >= _STEADY_S else _VERY_LONG_WAIT_S
         if service.done:
-            self._print(f"{service} ({'has failed since' if service.since_start else 'done'})", now)
+            self._print(f"{service} ({_last_word(service)})", now)
         elif service.running > self._most_running and not service.is_settling:
             self._most_running = service.running
             self._print(f"{service.name}: {service.count}", now)
@@ -130,6 +130,12 @@ def redrawable(table: Table, terminal_width: int) -> "Constrain":
 
     width = terminal_width - len(_CTRL_C)
     return Constrain(rich_table(table, width), width)
+
+
+def _last_word(service: Convergence) -> str:
+    if service.since_start:
+        return "has failed since its start"
+    return "started" if service.has_only_started else "done"
 
 
 def bar(done: int, total: int) -> str:

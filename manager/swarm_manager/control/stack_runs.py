@@ -49,9 +49,12 @@ def without_running(view: View, request: DeployStackRequest) -> DeployStackReque
         raise BadRequestError("The service of a one-off command must be among those of its deploy.")
     deployed = filter(None, (view.named(SERVICE, name) for name in names - {request.one_off.service}))
     running = {name_of(service): service for service in deployed if _must_stay(view, service)}
-    awaited = [need for need in own.depends_on if need.service in names and not _is_ready(view, need, running)]
+    # A dependency that runs waits for nothing any more, so the command itself awaits what is behind it.
+    needs = (need for spec in request.services for need in spec.depends_on if need.service in names)
+    unmet = (need for need in needs if need.service != own.annotations.name and not _is_ready(view, need, running))
+    strictest = {need.service: need for need in sorted(unmet, key=lambda need: (not need.optional, need.condition))}
     del own.depends_on[:]
-    own.depends_on.extend(awaited)
+    own.depends_on.extend(strictest.values())
     for spec in [spec for spec in narrowed.services if spec.annotations.name in running]:
         narrowed.services.remove(spec)
     narrowed.keep_services.extend([*running, request.one_off.service])

@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
-from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
+from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_finished, is_under_way
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -39,6 +39,8 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     if request.HasField("file") and not request.targets:
         active = {entry.name for entry in request.file.services if not entry.inactive}
         deployed = [service for service in deployed if name_of(service) in active]
+    if request.action == request.ACTION_RESTART and not request.targets:  # it would run out of its turn
+        deployed = [service for service in deployed if not service.spec.HasField("schedule")]
     present = copy_of(request)
     if request.action != request.ACTION_START:  # there is nothing to stop, but a start that was asked for must happen
         absent = {entry.name for entry in request.file.services}.difference(map(name_of, deployed))
@@ -50,8 +52,13 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
         return [], ChangeServicesResponse()
     steps, response = plan_action(present, deployed)
     if request.action == request.ACTION_START:
-        steps = [Step(step.service, None) if has_finished(view, step.service) else step for step in steps]
+        steps = [Step(step.service, None) if _has_exited(view, step.service) else step for step in steps]
     return steps, response
+
+
+def _has_exited(view: View, service: Service) -> bool:
+    is_idle = not (is_under_way(view, service) or is_stopped(service.spec) or service.spec.HasField("schedule"))
+    return is_idle and exit_code_of(view, service) is not None
 
 
 def _of_whole_stack(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:

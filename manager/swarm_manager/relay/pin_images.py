@@ -91,6 +91,8 @@ class PinImages:
         pin_all(wanted, choices)
         built = built_images(wanted)
         for wish, choice in zip(wanted, choices, strict=True):
+            if wish.is_other_builder:
+                continue
             name = wish.spec.annotations.name
             if choice.seen != SeenImages() or wish.before is not None:
                 prepared.seen_images[name] = choice.seen

@@ -13,7 +13,7 @@ from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.state.objects import has_started
+from swarm_manager.core.state.objects import copy_of, has_started
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import search, tasks_at
@@ -57,7 +57,11 @@ def _of_service(view: View, name: str) -> Iterable[Task]:
 def is_outdated(view: View, task: Task) -> bool:
     """Return whether the last deploy of the task's service was to replace its release."""
     service = view.services.get(task.service_id)
-    return service is not None and (is_undone(view, service) or outdated_test(view, service)(task))
+    if service is None:
+        return False
+    deployed = copy_of(service)
+    deployed.ClearField("restart_asked_at")  # a restart brings no other release
+    return is_undone(view, service) or outdated_test(view, deployed)(task)
 
 
 def _of_last_deploy(view: View, name: str, tasks: Sequence[Task]) -> Sequence[Task]:

@@ -40,6 +40,7 @@ class Convergence:
     dead_end: bool = False  #: its image is refused, or it crashes at every start; it keeps trying
     unsent_files: tuple[str, ...] = ()  #: paths that the project has changed, and that stay as containers wrote them
     folder_warnings: tuple[str, ...] = ()  #: about folders of the project whose files differ among tasks
+    has_only_started: bool = False  #: a wait until "started" has ended for it
     since_start: str = ""  #: in a wait until "started": what has gone wrong since
 
     @property
@@ -250,5 +251,6 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         dead_end=progress.dead_end,
         unsent_files=tuple(progress.unsent_files),
         folder_warnings=tuple(progress.folder_warnings),
+        has_only_started=progress.verdict == progress.VERDICT_STARTED,
         since_start=progress.reason if progress.verdict == progress.VERDICT_STARTED else "",
     )

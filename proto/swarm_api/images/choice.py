@@ -21,6 +21,7 @@ Theory of operation
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import NamedTuple, Protocol
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, ServiceBuild, UpdateServiceRequest
@@ -92,6 +93,7 @@ class Wish:
     is_dry_run: bool = False
     is_refresh: bool = False  # the caller wants what the name stands for now
     is_pulled_once: bool = False  # its pull policy `always` is for this request alone
+    is_other_builder: bool = False  # the request lacks it; its choice is for the services that name its image
 
 
 @dataclass(slots=True)
@@ -121,6 +123,7 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
                 is_refresh=request.refresh_images,
                 is_pulled_once=name in request.pull_once,
             )
+        yield from _of_other_builders(request, facts)
     elif isinstance(request, CreateServiceRequest):
         if not request.spec.task.one_off:  # it runs the image of its service
             yield Wish(request.spec, None, given=_pin(request.spec))
@@ -131,6 +134,21 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
             yield Wish(request.spec, before, given=_pin(request.spec), is_refresh=is_refresh)
         elif is_refresh or new.force_update > old.force_update:
             yield Wish(request.spec, before, is_refresh=is_refresh)
+
+
+def _of_other_builders(request: DeployStackRequest, facts: Facts) -> Iterator[Wish]:
+    """Yield the builders outside the request that have built an image which its services only name."""
+    builders = {build.service for build in request.builds}
+    built = {spec.task.container.image for spec in request.services if spec.annotations.name in builders}
+    named = {spec.task.container.image for spec in request.services} - built
+    for name, image in product(request.other_builders, sorted(named)):
+        if facts.noted(name, image):
+            spec = ServiceSpec()
+            spec.annotations.name, spec.task.container.image = name, image
+            build = ServiceBuild(service=name)
+            yield Wish(
+                spec, facts.service(name), build, is_deploy=True, is_dry_run=request.dry_run, is_other_builder=True
+            )
 
 
 def choose(wish: Wish, facts: Facts, built: Collection[str]) -> Choice:

@@ -120,8 +120,8 @@ def test_up_fails_if_a_dependency_ends_instead_of_becoming_healthy(shop):
 def test_up_stops_following_a_service_that_has_failed(shop):
     shop.cluster.end_image("app:1", TASK_STATE_FAILED)
     shop.cluster.seconds_a_write = 2
-    write(test="app:1")
-    done = shop.run("compose up")
+    write(db="db:1", test={"image": "app:1", "depends_on": ["db"]})
+    done = shop.run("compose up test")
     assert done.code == 1
     assert "shop_test has failed" in done.err
 
@@ -134,6 +134,14 @@ def test_up_waits_for_a_second_try_of_a_migration_only_if_the_file_asks_for_one(
     shop.cluster.seconds_a_write = 2
     write(schema={"image": "app:1", **keys}, web={"image": "db:1", **AFTER_MIGRATION})
     assert error in shop.run("compose up -d --wait-timeout 0.2").err
+
+
+@pytest.mark.parametrize("flag", ["-d", "--wait"])
+def test_up_waits_for_the_end_of_a_migration_although_its_service_has_not_changed(shop, flag):
+    write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("compose up -d")
+    write(schema="db:1", web={"image": "app:1", **AFTER_MIGRATION})
+    assert "waits for shop_schema" in shop.run(f"compose up {flag} --wait-timeout 0.2").err
 
 
 def test_an_image_that_is_nowhere_changes_nothing(shop):
@@ -270,6 +278,35 @@ def test_run_starts_a_dependency_without_restarting_those_that_follow_it(shop, i
     assert task_ids(shop, "web") != web
 
 
+def test_run_waits_for_a_migration_behind_a_dependency_that_runs(shop):
+    others = {"web": {"image": "app:1", **AFTER_MIGRATION}, "tool": {"image": "app:1", "depends_on": ["web"]}}
+    write(schema="seed:1", **others)
+    shop.must("compose up -d web")
+    shop.must("compose run tool ls")
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    write(schema="db:1", **others)
+    assert "its dependency shop_schema has failed" in shop.run("compose run tool ls").err
+    assert "waits for shop_schema, which has failed" in shop.run("compose restart web").err
+    shop.must("compose exec web ls")
+
+
+def test_a_service_that_names_the_image_of_another_gets_its_latest_build(shop, jobs):
+    write(web={"build": ".", "image": "own"}, worker="own")
+    Path("Dockerfile").write_text("FROM scratch\n")
+    shop.must("compose up -d")
+    (old,) = shop.images_of("shop_web")
+    Path("Dockerfile").write_text("FROM scratch\nENV A=1\n")
+    shop.must("compose build")
+    shop.must("compose run worker migrate")
+    new = jobs[0].spec.container.image_pin
+    shop.must("compose up -d worker")
+    assert shop.images_of("shop_worker") == [new]
+    assert shop.images_of("shop_web") == [old]
+    shop.must("compose up -d")
+    assert shop.images_of("shop_web") == [new]
+    assert new != old
+
+
 def test_run_takes_no_dependency_on_a_lost_node_for_ready(shop):
     db = {"image": "db:1", "volumes": ["data:/data"], "deploy": {"placement": {"constraints": ["node.hostname == n3"]}}}
     write(top={"volumes": {"data": {}}}, db=db, web={"image": "app:1", "depends_on": ["db"]})
@@ -371,6 +408,18 @@ def test_rm_removes_what_has_ended_and_nothing_else(shop):
     shop.must("compose rm -f")
     assert deployed(shop) == {"db"}
     assert "No stopped" in shop.must("compose rm -f db").err
+
+
+def test_start_runs_a_failed_one_shot_again_and_restart_runs_no_schedule(shop):
+    shop.cluster.end_image("db:1", TASK_STATE_FAILED)
+    nightly = {"image": "seed:1", "deploy": {"mode": "replicated-job", "x-schedule": "0 3 29 2 *"}}
+    write(check={"image": "db:1", "restart": "no"}, nightly=nightly)
+    shop.must("compose up -d")
+    before = task_ids(shop, "check")
+    shop.must("compose start")
+    assert task_ids(shop, "check") - before
+    assert "nightly" not in shop.run("compose restart").out
+    assert not task_ids(shop, "nightly")
 
 
 def test_rm_keeps_what_a_service_needs_to_start_again(shop):

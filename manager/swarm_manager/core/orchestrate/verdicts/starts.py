@@ -16,7 +16,7 @@ from swarm_api.states import is_failure, is_wanted, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.orchestrate.dependencies.blocker import BlockerKind
-from swarm_manager.core.orchestrate.dependencies.conditions import unmet_conditions
+from swarm_manager.core.orchestrate.dependencies.conditions import is_failing, unmet_conditions
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
@@ -72,7 +72,10 @@ class StartJudge:
         return self._if_blocked(verdict) or Outcome(ServiceProgress.VERDICT_WAITING)
 
     def until_working(self, verdict: Verdict) -> Outcome | None:
-        """Return why to give up a service that is still being tried; None if the usual verdict holds."""
+        """Return why to give up a service, or to wait although it works; None if the usual verdict holds."""
+        if verdict.is_done:  # but its migration may still run
+            start = self.until_started(verdict)
+            return None if start.verdict == ServiceProgress.VERDICT_STARTED else start
         if verdict.state != ServiceProgress.VERDICT_WAITING or verdict.cause is Cause.FALLING_BACK:
             return None
         failure = self.dependency_failure(verdict.census.service) or self._why_it_does_not_work(verdict)
@@ -117,17 +120,22 @@ class StartJudge:
 
     def _if_blocked(self, verdict: Verdict) -> Outcome | None:
         """A service may wait for one that has crashed, until a migration cures that."""
-        unmet = unmet_conditions(self._view, verdict.census.service.spec.depends_on)
+        unmet = list(unmet_conditions(self._view, verdict.census.service.spec.depends_on))
         if absent := next((name for kind, name, _ in unmet if kind is BlockerKind.ABSENT), ""):
             return Outcome(ServiceProgress.VERDICT_FAILED, f"its dependency {absent} is not deployed")
-        blocker = blocking_service(self._view, verdict.census.service)
+        # A restart has no new release, so `blocking_service` does not know what holds it up.
+        failed = (other for _, _, other in unmet if other and not self._is_awaited(other) and self._has_failed(other))
+        blocker = blocking_service(self._view, verdict.census.service) or next(failed, None)
         if blocker is None:
             return None
         is_awaited = self._is_awaited(blocker)
         if is_awaited and not self._judged(blocker).has_failed:
             return None
-        reason = f"its new release waits for {name_of(blocker)}, which has failed"
+        reason = f"it waits for {name_of(blocker)}, which has failed"
         return Outcome(ServiceProgress.VERDICT_STARTED if is_awaited else ServiceProgress.VERDICT_FAILED, reason)
+
+    def _has_failed(self, service: Service) -> bool:
+        return service.update_status.failed or is_failing(self._view, service)
 
     def _why_it_cannot_start(self, verdict: Verdict) -> str:
         if verdict.cause in _HOPELESS:
