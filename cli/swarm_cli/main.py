@@ -228,10 +228,11 @@ def cli(
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
-            from swarm_cli.flags.project import ProjectChoice
+            from swarm_cli.flags.project import ProjectChoice, choose_project
 
-            ctx.obj.project = ProjectChoice(name=project.pop("project_name"), **project)
-            ctx.obj.stack = ctx.obj.project.stack()
+            chosen = ProjectChoice(name=project.pop("project_name"), **project)
+            choose_project(chosen)
+            ctx.obj.stack = chosen.stack()
             return
         command = cast("click.Group", ctx.command).get_command(ctx, name)
         if command is None or not project.keys() <= {param.name for param in command.params}:

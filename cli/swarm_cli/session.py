@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
     from swarm_api.client.client import Client
 
-    from swarm_cli.flags.project import ProjectChoice
     from swarm_cli.render.text import Table
 
 _STARTED_S = time.monotonic()
@@ -32,7 +31,6 @@ class Session:
     run_dir: str | None = None
     format: str = "table"  #: `table`, `json`, `yaml`, or a template
     stack: str | None = None  #: of the compose project that options before the command chose
-    project: "ProjectChoice | None" = field(default=None, kw_only=True)  #: those options
     stale: bool = False
     quiet: bool = False  #: of a list, print only what names the objects
     wide: bool = False  #: print all columns of a table

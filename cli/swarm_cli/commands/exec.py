@@ -21,7 +21,7 @@ from swarm_cli.actions.process import (
     start_detached,
 )
 from swarm_cli.flags.param_type import ParamType
-from swarm_cli.flags.project import ProjectChoice
+from swarm_cli.flags.project import chosen_project
 from swarm_cli.local.terminal import is_background_job, terminal_size
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
@@ -213,7 +213,7 @@ def _warn_if_not_deployed(service: str) -> None:
     from swarm_api.project._edited_files import gets_other_containers
 
     with suppress(ComposeError, ClientError):  # a run needs neither the files nor the right to deploy
-        loaded = (current().project or ProjectChoice()).load([service], is_for_convert=True)
+        loaded = chosen_project().load([service], is_for_convert=True)
         name = name_in_stack(loaded.name, service)
         if gets_other_containers(current().client, selected(loaded, [service], with_dependencies=False), name):
             warn(

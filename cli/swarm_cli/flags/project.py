@@ -75,6 +75,17 @@ def file_options(command: _Command) -> _Command:
     )(command)
 
 
+def choose_project(project: ProjectChoice) -> None:
+    """Keep what the options before a command have chosen."""
+    click.get_current_context().meta[__name__] = project
+
+
+def chosen_project() -> ProjectChoice:
+    """Return what the options before the command have chosen; by default, the project of the working folder."""
+    chosen: ProjectChoice = click.get_current_context().meta.get(__name__, ProjectChoice())
+    return chosen
+
+
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that choose the project; the command receives `project`, a ProjectChoice."""
     return _project_options(command, "--file", "-f")

@@ -65,6 +65,7 @@ from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.cut_short import cut_short, ends_its_tasks
 from swarm_manager.core.follows.data_folders import with_writable_folders
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -74,7 +75,7 @@ from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
-from swarm_manager.core.orchestrate.workloads.one_shots import cut_short, ends_its_tasks, has_finished
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of

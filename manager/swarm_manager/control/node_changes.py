@@ -19,6 +19,7 @@ from swarm_manager.control.cluster import manager_infos
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
+from swarm_manager.core.cut_short import cut_short
 from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
@@ -30,7 +31,6 @@ from swarm_manager.core.node_changes.impact import (
     impact,
 )
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
-from swarm_manager.core.orchestrate.workloads.one_shots import cut_short
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView

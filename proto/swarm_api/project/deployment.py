@@ -86,7 +86,8 @@ def deploy(
     for login in filter(None, map(login_for, request.services)) if login_for else ():
         login.annotations.labels[STACK_LABEL] = stack
         request.registry_logins.append(login)
-    client.connection.refuse_new_feature(request)  # before the builds
+    if settings is not None or request.registry_logins:  # before the builds
+        client.connection.refuse_new_feature(request)
     request.allow_mount_changes = allow_mount_changes
     try:
         request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)

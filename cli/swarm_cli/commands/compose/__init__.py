@@ -14,8 +14,7 @@ from swarm_api.syntax.field_names import in_flags
 from swarm_cli.commands.compose.dialects import DIALECTS, OTHER_COMMANDS
 from swarm_cli.errors import EXIT_FAILED, CliError, exit_code, is_expected
 from swarm_cli.flags.dialects import DockerGroup
-from swarm_cli.flags.project import ProjectChoice, project_options
-from swarm_cli.session import current
+from swarm_cli.flags.project import ProjectChoice, choose_project, project_options
 
 _BY_MODULE = {
     "deploying": ("up", "run"),
@@ -73,7 +72,7 @@ def compose(project: ProjectChoice, folder: str | None) -> None:
     chosen = ProjectChoice(project.files, project.name, project.profiles, project.env_files, folder or "")
     if not chosen.name and (name := os.environ.get("COMPOSE_PROJECT_NAME")) and not _finds_file(chosen):
         chosen = ProjectChoice(name=name)
-    current().project = chosen
+    choose_project(chosen)
 
 
 def _finds_file(project: ProjectChoice) -> bool:

@@ -13,13 +13,13 @@ from swarm_cli.actions.attached_project import AttachedProject, Ending
 from swarm_cli.actions.deploy import deploy
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands import exec as processes
-from swarm_cli.commands.compose.variants import call, enter_project, env_option, project, variant, wait_timeout_option
+from swarm_cli.commands.compose.variants import call, enter_project, env_option, variant, wait_timeout_option
 from swarm_cli.commands.project import refuse_on_windows
 from swarm_cli.commands.project_running import change_project
 from swarm_cli.commands.up import up
 from swarm_cli.flags.common import registry_auth_option
 from swarm_cli.flags.mount_changes import mount_changes_option
-from swarm_cli.flags.project import grace_option
+from swarm_cli.flags.project import chosen_project, grace_option
 from swarm_cli.render.logs import LogStyle
 from swarm_cli.session import current
 
@@ -70,7 +70,7 @@ def up_(
             "-d and --wait follow no containers; leave out --abort-on, --exit-code-from and --attach"
         )
     if named := [*attach, *no_attach, *filter(None, [exit_code_from])]:
-        loaded = project().load(services)
+        loaded = chosen_project().load(services)
         started = selected(loaded, services, with_dependencies=not arguments["no_deps"]) if services else loaded
         selected(started, [name for name in named if name not in no_attach], with_dependencies=False)
     settings = DeployStackRequest(as_compose=True)
@@ -89,7 +89,7 @@ def up_(
     )
     code = attached.wait(ending, arguments["timeout_s"])
     if aborts:
-        change_project("stop", services, project(), Wait(), grace_s=grace_s, as_compose=True)
+        change_project("stop", services, chosen_project(), Wait(), grace_s=grace_s, as_compose=True)
     return code
 
 
@@ -124,7 +124,9 @@ def run_(
     none of its traffic. No service that runs is changed. The task is removed when the command exits.
     """
     refuse_on_windows()
-    loaded = with_settings(project().load([service], is_for_convert=True), {}, None if pull == "always" else pull)
+    loaded = with_settings(
+        chosen_project().load([service], is_for_convert=True), {}, None if pull == "always" else pull
+    )
     loaded = selected(loaded, [service], with_dependencies=not no_deps)
     current().stack = loaded.name
     if arguments["entrypoint"] == []:

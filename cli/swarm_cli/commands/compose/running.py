@@ -13,8 +13,9 @@ from swarm_cli.actions.removal import follow_removal
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands import project_running as short
-from swarm_cli.commands.compose.variants import call, deployed, project, variant, wait_timeout_option
+from swarm_cli.commands.compose.variants import call, deployed, variant, wait_timeout_option
 from swarm_cli.commands.project import some_services
+from swarm_cli.flags.project import chosen_project
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
@@ -33,7 +34,7 @@ def stop_(**arguments: Any) -> None:
 def start_(services: tuple[str, ...], detach: bool, quiet: bool, must_wait: bool, timeout_s: float) -> None:
     """Start the services of the compose file that are stopped or have finished."""
     wait = Wait(detach and not must_wait, quiet, timeout_s, until="working" if must_wait else "started")
-    short.change_project("start", services, project(), wait, as_compose=True)
+    short.change_project("start", services, chosen_project(), wait, as_compose=True)
 
 
 @variant(short.restart, without=["timeout_s"])
@@ -48,14 +49,14 @@ def restart_(**arguments: Any) -> None:
 def scale_(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
     """Scale services of the compose project, and return when the new replicas have started."""
     wait = Wait(detach, quiet, timeout_s, until="started")
-    change_services("scale", dict(parse_targets(targets)), wait, stack=project().stack())
+    change_services("scale", dict(parse_targets(targets)), wait, stack=chosen_project().stack())
 
 
 @variant(short.kill)
 def kill_(services: tuple[str, ...], signal: str) -> None:
     """Send a signal to the services of the compose file. After KILL, they stay stopped until 'start' or 'up'."""
     if signal.upper() in _SIGKILL:
-        short.change_project("stop", services, project(), Wait(), grace_s=0, as_compose=True)
+        short.change_project("stop", services, chosen_project(), Wait(), grace_s=0, as_compose=True)
     elif names := tuple(deployed(services, only_active=True)):
         call(short.kill, services=names, signal=signal)
 
@@ -85,9 +86,11 @@ def rm_(services: tuple[str, ...], force: bool, stops: bool, with_volumes: bool)
     Their volumes stay, and so does a service that another one needs to start again.
     """
     if stops:
-        short.change_project("stop", services, project(), Wait(), as_compose=True)
-    session, loaded = current(), project().load(services) if project().has_file else None
-    request = RemoveStackRequest(id=loaded.name if loaded else project().stack(), only_ended=True, as_project=True)
+        short.change_project("stop", services, chosen_project(), Wait(), as_compose=True)
+    session, loaded = current(), chosen_project().load(services) if chosen_project().has_file else None
+    request = RemoveStackRequest(
+        id=loaded.name if loaded else chosen_project().stack(), only_ended=True, as_project=True
+    )
     request.services.extend(name_in_stack(request.id, name) for name in services)
     if loaded:
         request.file.CopyFrom(outline_of(loaded))

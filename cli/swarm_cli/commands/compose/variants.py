@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import Service
 
 from swarm_cli.commands.exec import named_variable
 from swarm_cli.flags.param_type import SECONDS, Number, ParamType
-from swarm_cli.flags.project import ProjectChoice
+from swarm_cli.flags.project import chosen_project
 from swarm_cli.session import current
 
 _OF_PROJECT = ("files", "project_name", "profiles", "env_files")  # they stand before the command
@@ -27,7 +27,7 @@ def _with_values(_ctx: click.Context, _param: click.Parameter, given: tuple[str,
     """A KEY that has no value here is left out, so that it does not empty the service's own variable."""
     if all("=" in text for text in given):
         return given
-    lookup = project().load().lookup if project().has_file else os.environ.get
+    lookup = chosen_project().load().lookup if chosen_project().has_file else os.environ.get
     known = (text for text in given if "=" in text or lookup(text) is not None)
     return tuple(text if "=" in text else f"{text}={lookup(text)}" for text in known)
 
@@ -57,26 +57,21 @@ def variant(short: click.Command, *, without: Collection[str] = ()) -> Callable[
 def call(short: click.Command, /, **arguments: Any) -> Any:
     """Run the short command for the project of `compose`."""
     if any(param.name == "project_name" for param in short.params):
-        arguments["project"] = project()
+        arguments["project"] = chosen_project()
     assert short.callback is not None
     return short.callback(**arguments)
 
 
-def project() -> ProjectChoice:
-    """Return what the options before the command have chosen."""
-    return current().project or ProjectChoice()
-
-
 def enter_project() -> str:
     """Let the names of services mean only those of the project, and return its stack."""
-    stack = current().stack = project().stack()
+    stack = current().stack = chosen_project().stack()
     return stack
 
 
 def deployed(names: Sequence[str], *, only_active: bool = False) -> dict[str, Service]:
     """Return the deployed ones of these services, or of all, by their names in the file. Raises ComposeError."""
-    loaded = project().load(names) if project().has_file and (names or only_active) else None
-    stack = current().stack = loaded.name if loaded else project().unchecked_stack()
+    loaded = chosen_project().load(names) if chosen_project().has_file and (names or only_active) else None
+    stack = current().stack = loaded.name if loaded else chosen_project().unchecked_stack()
     members = (service for service in current().client.services.of_stack(stack) if not service.pending_delete)
     found = {name_in_file(stack, name_of(one)): one for one in members if not one.spec.task.one_off}
     absent = [name for name in names if name not in found]
