@@ -29,6 +29,7 @@ nav:
       - use/web.md
       - use/images.md
       - use/volumes.md
+      - use/project-files.md
       - use/backups.md
       - use/restore.md
       - use/databases.md

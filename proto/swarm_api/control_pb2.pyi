@@ -1205,6 +1205,7 @@ class ServiceProgress(_message.Message):
     ANONYMOUS_TARGETS_FIELD_NUMBER: _builtins.int
     UNSENT_FILES_FIELD_NUMBER: _builtins.int
     FOLDER_WARNINGS_FIELD_NUMBER: _builtins.int
+    LACKS_FILES_FIELD_NUMBER: _builtins.int
     FINISHED_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     SETTLING_FIELD_NUMBER: _builtins.int
@@ -1236,6 +1237,8 @@ class ServiceProgress(_message.Message):
     """why it waits or has failed, for people"""
     up_to_date: _builtins.int
     """running tasks that have the present spec, or that a canary leaves alone"""
+    lacks_files: _builtins.bool
+    """changes of the project's files were not applied, for whatever reason"""
     finished: _builtins.int
     """tasks with the present spec that exited with 0 and are not started again"""
     paused: _builtins.int
@@ -1303,6 +1306,7 @@ class ServiceProgress(_message.Message):
         anonymous_targets: _abc.Iterable[_builtins.str] | None = ...,
         unsent_files: _abc.Iterable[_builtins.str] | None = ...,
         folder_warnings: _abc.Iterable[_builtins.str] | None = ...,
+        lacks_files: _builtins.bool | None = ...,
         finished: _builtins.int = ...,
         paused: _builtins.int = ...,
         settling: _builtins.int = ...,
@@ -1320,14 +1324,16 @@ class ServiceProgress(_message.Message):
         dead_end: _builtins.bool | None = ...,
         blocked_by: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "blocked_by", b"blocked_by", "dead_end", b"dead_end", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "blocked_by", b"blocked_by", "dead_end", b"dead_end", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "blocked_by", b"blocked_by", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "blocked_by", b"blocked_by", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocked_by: _TypeAlias = _typing.Literal["blocked_by"]  # noqa: Y015
     _WhichOneofArgType__blocked_by: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by"]  # noqa: Y015
     _WhichOneofReturnType__dead_end: _TypeAlias = _typing.Literal["dead_end"]  # noqa: Y015
     _WhichOneofArgType__dead_end: _TypeAlias = _typing.Literal["_dead_end", b"_dead_end"]  # noqa: Y015
+    _WhichOneofReturnType__lacks_files: _TypeAlias = _typing.Literal["lacks_files"]  # noqa: Y015
+    _WhichOneofArgType__lacks_files: _TypeAlias = _typing.Literal["_lacks_files", b"_lacks_files"]  # noqa: Y015
     _WhichOneofReturnType__latest_failure: _TypeAlias = _typing.Literal["latest_failure"]  # noqa: Y015
     _WhichOneofArgType__latest_failure: _TypeAlias = _typing.Literal["_latest_failure", b"_latest_failure"]  # noqa: Y015
     _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
@@ -1336,6 +1342,8 @@ class ServiceProgress(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__blocked_by) -> _WhichOneofReturnType__blocked_by | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dead_end) -> _WhichOneofReturnType__dead_end | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_files) -> _WhichOneofReturnType__lacks_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__latest_failure) -> _WhichOneofReturnType__latest_failure | None: ...
     @_typing.overload
@@ -4741,6 +4749,7 @@ class DeployStackResponse(_message.Message):
     UNSTORED_BYTES_FIELD_NUMBER: _builtins.int
     DECIDED_AT_FIELD_NUMBER: _builtins.int
     JOB_ID_FIELD_NUMBER: _builtins.int
+    HELD_BACK_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """where the stack was last deployed from, if the request may be of another project"""
@@ -4790,6 +4799,10 @@ class DeployStackResponse(_message.Message):
     def decided_at(self) -> _timestamp_pb2.Timestamp:
         """only with `as_compose`: by the cluster's clock"""
 
+    @_builtins.property
+    def held_back(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of the warnings that name changes of files which are not applied"""
+
     def __init__(
         self,
         *,
@@ -4810,10 +4823,11 @@ class DeployStackResponse(_message.Message):
         unstored_bytes: _builtins.int = ...,
         decided_at: _timestamp_pb2.Timestamp | None = ...,
         job_id: _builtins.str | None = ...,
+        held_back: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "decided_at", b"decided_at", "job_id", b"job_id", "upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "held_back", b"held_back", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
     _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015
@@ -5130,23 +5144,29 @@ class SentFolder(_message.Message):
         SERVICE_FIELD_NUMBER: _builtins.int
         TARGET_FIELD_NUMBER: _builtins.int
         IS_NESTED_FIELD_NUMBER: _builtins.int
+        TAKES_ANY_NODE_FIELD_NUMBER: _builtins.int
         service: _builtins.str
         """its full name"""
         target: _builtins.str
         is_nested: _builtins.bool
         """the service mounts only a folder around this one"""
+        takes_any_node: _builtins.bool
+        """only with `x-files`: it has `x-any-node: true`, and so never gets a volume"""
         def __init__(
             self,
             *,
             service: _builtins.str = ...,
             target: _builtins.str = ...,
             is_nested: _builtins.bool = ...,
+            takes_any_node: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_takes_any_node", b"_takes_any_node", "takes_any_node", b"takes_any_node"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_nested", b"is_nested", "service", b"service", "target", b"target"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_takes_any_node", b"_takes_any_node", "is_nested", b"is_nested", "service", b"service", "takes_any_node", b"takes_any_node", "target", b"target"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__takes_any_node: _TypeAlias = _typing.Literal["takes_any_node"]  # noqa: Y015
+        _WhichOneofArgType__takes_any_node: _TypeAlias = _typing.Literal["_takes_any_node", b"_takes_any_node"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__takes_any_node) -> _WhichOneofReturnType__takes_any_node | None: ...
 
     PLACES_FIELD_NUMBER: _builtins.int
     LISTING_FIELD_NUMBER: _builtins.int

@@ -28,6 +28,10 @@ NEW_FEATURES: dict[str, str] = {
     "WaitServicesRequest.until": "'swarm-cli compose'",
     "DeployStackRequest.refresh_images": "Resolving all images of a deploy again",
     "DeployStackRequest.registry_logins": "A login that comes with a deploy",
+    "Checkout.files": "The key 'x-files'",
+    "Upload.is_partial": "The key 'x-files'",
+    "Place.takes_any_node": "The key 'x-files'",
+    "Mount.is_shared": "The key 'x-files'",
 }
 
 _FEATURES_OF_0_6 = {

@@ -449,6 +449,8 @@ class PreviewFilesResponse(_message.Message):
     KEPT_FIELD_NUMBER: _builtins.int
     DATABASES_FIELD_NUMBER: _builtins.int
     REPLACED_IGNORED_FIELD_NUMBER: _builtins.int
+    REMOVED_IGNORED_FIELD_NUMBER: _builtins.int
+    REPLACED_WRITES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
@@ -467,6 +469,14 @@ class PreviewFilesResponse(_message.Message):
     def replaced_ignored(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """ignored files that an earlier deploy has sent, and that get other content"""
 
+    @_builtins.property
+    def removed_ignored(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """With `x-files: checkout`; both are set aside."""
+
+    @_builtins.property
+    def replaced_writes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """a container has changed them"""
+
     def __init__(
         self,
         *,
@@ -476,10 +486,12 @@ class PreviewFilesResponse(_message.Message):
         kept: _abc.Iterable[_builtins.bytes] | None = ...,
         databases: _abc.Iterable[_builtins.bytes] | None = ...,
         replaced_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
+        removed_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
+        replaced_writes: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "replaced_ignored", b"replaced_ignored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "removed_ignored", b"removed_ignored", "replaced_ignored", b"replaced_ignored", "replaced_writes", b"replaced_writes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

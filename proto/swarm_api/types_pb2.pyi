@@ -884,6 +884,7 @@ class Mount(_message.Message):
     VOLUME_OWNER_FIELD_NUMBER: _builtins.int
     HAS_IGNORED_DATABASE_FIELD_NUMBER: _builtins.int
     HAS_TRACKED_FILES_FIELD_NUMBER: _builtins.int
+    IS_SHARED_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -912,6 +913,8 @@ class Mount(_message.Message):
     so the folder counts as written from its first start
     """
     has_tracked_files: _builtins.bool
+    is_shared: _builtins.bool
+    """Set by the manager for a folder with `x-files: cluster`: all replicas have one copy from their first start."""
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -948,10 +951,11 @@ class Mount(_message.Message):
         volume_owner: Global___FileTarget | None = ...,
         has_ignored_database: _builtins.bool | None = ...,
         has_tracked_files: _builtins.bool | None = ...,
+        is_shared: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "bind_any_node", b"bind_any_node", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "volume_owner", b"volume_owner"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "bind_any_node", b"bind_any_node", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "is_shared", b"is_shared", "volume_owner", b"volume_owner"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "inherited", b"inherited", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "inherited", b"inherited", "is_shared", b"is_shared", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bind_any_node: _TypeAlias = _typing.Literal["bind_any_node"]  # noqa: Y015
     _WhichOneofArgType__bind_any_node: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node"]  # noqa: Y015
@@ -959,12 +963,16 @@ class Mount(_message.Message):
     _WhichOneofArgType__has_ignored_database: _TypeAlias = _typing.Literal["_has_ignored_database", b"_has_ignored_database"]  # noqa: Y015
     _WhichOneofReturnType__has_tracked_files: _TypeAlias = _typing.Literal["has_tracked_files"]  # noqa: Y015
     _WhichOneofArgType__has_tracked_files: _TypeAlias = _typing.Literal["_has_tracked_files", b"_has_tracked_files"]  # noqa: Y015
+    _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
+    _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bind_any_node) -> _WhichOneofReturnType__bind_any_node | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__has_ignored_database) -> _WhichOneofReturnType__has_ignored_database | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__has_tracked_files) -> _WhichOneofReturnType__has_tracked_files | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
 
 Global___Mount: _TypeAlias = Mount  # noqa: Y015
 
@@ -1254,6 +1262,29 @@ class Checkout(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Files:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _FilesEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Checkout._Files.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        FILES_UNSPECIFIED: Checkout._Files.ValueType  # 0
+        """each file is judged by what has happened to it"""
+        FILES_CHECKOUT: Checkout._Files.ValueType  # 1
+        """every deploy applies the checkout's changes and deletions"""
+        FILES_CLUSTER: Checkout._Files.ValueType  # 2
+        """no deploy but the first changes anything"""
+
+    class Files(_Files, metaclass=_FilesEnumTypeWrapper):
+        """Whose the files are: the value of `x-files`."""
+
+    FILES_UNSPECIFIED: Checkout.Files.ValueType  # 0
+    """each file is judged by what has happened to it"""
+    FILES_CHECKOUT: Checkout.Files.ValueType  # 1
+    """every deploy applies the checkout's changes and deletions"""
+    FILES_CLUSTER: Checkout.Files.ValueType  # 2
+    """no deploy but the first changes anything"""
+
     @_typing.final
     class IgnoreFile(_message.Message):
         """A .gitignore, or another list of git's patterns."""
@@ -1319,12 +1350,15 @@ class Checkout(_message.Message):
         STAMP_FIELD_NUMBER: _builtins.int
         ID_FIELD_NUMBER: _builtins.int
         FOLLOWS_SENT_FILES_FIELD_NUMBER: _builtins.int
+        IS_PARTIAL_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         stamp: _builtins.str
         id: _builtins.str
         """set if they wait next to the volume, to replace what it has at the path"""
         follows_sent_files: _builtins.bool
         """the folder has an earlier release, which a rollback may bring back"""
+        is_partial: _builtins.bool
+        """It replaces only the checkout's files. Without a `stamp` it is empty: the checkout no longer has such data there."""
         def __init__(
             self,
             *,
@@ -1332,12 +1366,15 @@ class Checkout(_message.Message):
             stamp: _builtins.str = ...,
             id: _builtins.str = ...,
             follows_sent_files: _builtins.bool = ...,
+            is_partial: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["follows_sent_files", b"follows_sent_files", "id", b"id", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "follows_sent_files", b"follows_sent_files", "id", b"id", "is_partial", b"is_partial", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
+        _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
 
     PATH_FIELD_NUMBER: _builtins.int
     HAS_GIT_FIELD_NUMBER: _builtins.int
@@ -1349,6 +1386,7 @@ class Checkout(_message.Message):
     PREDECESSOR_FIELD_NUMBER: _builtins.int
     EMPTY_SUBMODULES_FIELD_NUMBER: _builtins.int
     UPLOADS_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
     has_git: _builtins.bool
@@ -1359,6 +1397,7 @@ class Checkout(_message.Message):
     """set by the manager: the stack was never deployed from another folder"""
     predecessor: _builtins.str
     """Set by the manager for a written folder, and stands for the release before. So only a rollback repeats a digest."""
+    files: Global___Checkout.Files.ValueType
     @_builtins.property
     def ignore_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.IgnoreFile]:
         """of two for one folder, the later one wins"""
@@ -1386,12 +1425,15 @@ class Checkout(_message.Message):
         predecessor: _builtins.str = ...,
         empty_submodules: _abc.Iterable[_builtins.bytes] | None = ...,
         uploads: _abc.Iterable[Global___Checkout.Upload] | None = ...,
+        files: Global___Checkout.Files.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "files", b"files"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty_submodules", b"empty_submodules", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "empty_submodules", b"empty_submodules", "files", b"files", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__files: _TypeAlias = _typing.Literal["files"]  # noqa: Y015
+    _WhichOneofArgType__files: _TypeAlias = _typing.Literal["_files", b"_files"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__files) -> _WhichOneofReturnType__files | None: ...
 
 Global___Checkout: _TypeAlias = Checkout  # noqa: Y015
 

@@ -84,19 +84,29 @@ def deploy(
         for decision in response.notes:
             note(decision)
         return response
-    conclude(session, response, wait, dry_run=dry_run)
-    if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
-        changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
-        wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
-    if session.format == "table" and not (dry_run or wait.quiet):
-        show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
+    try:
+        conclude(session, response, wait, dry_run=dry_run, postponed=response.held_back)
+        if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
+            changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
+            wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
+        if session.format == "table" and not (dry_run or wait.quiet):
+            show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
+    finally:  # users read the last lines
+        for warning in response.held_back:
+            warn(warning)
     return response
 
 
-def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:
-    """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE."""
+def conclude(
+    session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool, postponed: Collection[str] = ()
+) -> None:
+    """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE.
+
+    The `postponed` warnings are left to the caller.
+    """
     for warning in response.warnings:
-        warn(warning)
+        if warning not in postponed:
+            warn(warning)
     if session.format != "table":
         print_document(response, session.format)
     elif not wait.quiet:

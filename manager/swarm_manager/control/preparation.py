@@ -7,7 +7,7 @@ the nodes answer the second time.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.objects_pb2 import SeenImages
@@ -28,6 +28,7 @@ class Prepared(Generic[R]):
 
     request: R
     warnings: list[str] = field(default_factory=list)  # for the reply
+    held_back: list[str] = field(default_factory=list)  # those of the warnings that name files which do not arrive
     notes: list[str] = field(default_factory=list)  # for the reply to a deploy
     are_images_pending: bool = False  # the request is not decided; its caller repeats it
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
@@ -46,6 +47,14 @@ class Prepared(Generic[R]):
 #: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission
 #: for their names have been checked yet, and the decision may see a later state.
 Step = Callable[[View, Prepared[Any]], Awaitable[None]]
+
+
+@runtime_checkable
+class RollbackPreviewer(Protocol):
+    """A step that has something to say about a rollback too."""
+
+    async def preview_rollback(self, view: View, prepared: Prepared[DeployStackRequest]) -> None:
+        """Add warnings for a request that restores an earlier revision."""
 
 
 class PreparingServicer(ResourceServicer):

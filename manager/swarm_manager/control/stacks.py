@@ -35,7 +35,7 @@ from swarm_manager.control.deployment import Deployment, written_services
 from swarm_manager.control.file_pieces import PiecesServicer
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.permitted import find, require, select
-from swarm_manager.control.preparation import Prepared, PreparingServicer
+from swarm_manager.control.preparation import Prepared, PreparingServicer, RollbackPreviewer
 from swarm_manager.control.references import visible_members
 from swarm_manager.control.service_logins import store_login
 from swarm_manager.control.stack_plan import add_details
@@ -47,6 +47,7 @@ from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import hold_for_missing_images
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
+from swarm_manager.errors import ManagerError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
@@ -114,6 +115,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             follow_checks.refuse_takeover(snapshot, response.changes)
             hold_for_missing_images(snapshot, written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
+            response.held_back.extend(prepared.held_back)
             response.notes.extend(prepared.notes)
             response.missing_images.extend(prepared.missing_images)
             for login in request.registry_logins:
@@ -148,6 +150,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
 
     async def RollbackStack(self, request: RollbackStackRequest) -> DeployStackResponse:
         """Deploy an earlier revision; with `dry_run`, only return the changes."""
+        previewed = await self._preview_rollback(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             stack = find(snapshot, STACK, request.id)
@@ -160,13 +163,29 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             restoring.commit = revision.commit
             changes.is_rollback = True
             response = Deployment(snapshot, changes, restoring, revision.number).run()
-            response.warnings.extend(warnings)
+            response.warnings.extend([*warnings, *previewed])
             if request.dry_run:
                 response.restored_revision = revision.number
             record_images(snapshot, changes, {}, {})
             return response
 
         return await self._deploy(request, decide)
+
+    async def _preview_rollback(self, request: RollbackStackRequest) -> list[str]:
+        """Return the warnings that only the nodes know."""
+        view, now_ns = self._store.snapshot, ns(self._store.clock.read().now)
+        try:
+            stack = find(view, STACK, request.id)
+            revision, _ = stack_history.rollback_target(
+                view, stack, request.revision, step_back=request.step_back, now_ns=now_ns
+            )
+        except ManagerError:  # the decision refuses, on a state that is surely current
+            return []
+        prepared = Prepared(stack_history.restoring(view, revision))
+        for step in self._steps:
+            if isinstance(step, RollbackPreviewer):
+                await step.preview_rollback(view, prepared)
+        return prepared.warnings
 
     async def _deploy(
         self, request: DeployStackRequest | RollbackStackRequest, decide: Decide[DeployStackResponse]

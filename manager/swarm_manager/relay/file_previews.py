@@ -22,6 +22,7 @@ from swarm_manager.core.data.project_folders import has_volume, volume_mounts
 from swarm_manager.core.data.unapplied_files import not_applied
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import WrittenRelease
+from swarm_manager.core.project_files.restored import restored_releases
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, next_answer, parsed, why_lost
 from swarm_manager.errors import ManagerError
@@ -46,8 +47,20 @@ class FilePreviewer:
             releases = MountReview(view, request, prepared.mount_survey).files.written
         except ManagerError:  # the decision refuses, on a state that is surely current
             return
+        await self._preview(
+            view, [one for one in releases if one.overwrite or not one.files.belongs_to_cluster], prepared
+        )
+
+    async def preview_rollback(self, view: View, prepared: Prepared[DeployStackRequest]) -> None:
+        """Ask for the folders in which a rollback may replace what containers have written."""
+        releases = restored_releases(view, prepared.request)
+        await self._preview(view, [release for release in releases if release.files.follows_checkout], prepared)
+
+    async def _preview(self, view: View, releases: list[WrittenRelease], prepared: Prepared[Any]) -> None:
         asked = [(release, *copy) for release in releases for copy in _copies(view, release.folder)]
         answers = await asyncio.gather(*(self._ask(view, *question) for question in asked))
+        warnings: list[str] = []
+        held_back: list[str] = []
         unapplied: dict[str, list[str]] = defaultdict(list)  # by service, as its tasks will report them
         for (release, volume, node_id), answer in zip(asked, answers, strict=True):
             if answer is None:
@@ -57,10 +70,15 @@ class FilePreviewer:
                 )
                 continue
             prepared.notes += [note for note in _notes(release, volume, answer) if note not in prepared.notes]
-            prepared.warnings += [text for text in _warnings(release, answer) if text not in prepared.warnings]
+            warnings += _warnings(release, volume, answer)
+            if answer.databases:
+                paths = _paths(release, answer.databases)
+                held_back.append(sentences.live_databases(release.mounts[0].mount.target, paths))
             for wanted, path in product(release.mounts, _paths(release, answer.not_applied)):
                 unapplied[wanted.service].append(shown_path(wanted.mount.target, path))
-        prepared.warnings += dict.fromkeys(map(not_applied, unapplied.values()))
+        held_back += map(not_applied, unapplied.values())
+        prepared.warnings += dict.fromkeys([*held_back, *warnings])
+        prepared.held_back += dict.fromkeys(held_back)
 
     async def _ask(self, view: View, release: WrittenRelease, volume: str, node_id: str) -> PreviewFilesResponse | None:
         if why_lost(view, node_id) is not None:
@@ -113,10 +131,12 @@ def _paths(release: WrittenRelease, in_volume: Iterable[bytes]) -> list[str]:
     return ["" if is_single_file else os.fsdecode(path) for path in in_volume]
 
 
-def _warnings(release: WrittenRelease, answer: PreviewFilesResponse) -> Iterator[str]:
+def _warnings(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -> Iterator[str]:
     target = release.mounts[0].mount.target
-    if answer.databases:
-        yield sentences.live_databases(target, _paths(release, answer.databases))
+    if answer.replaced_writes:
+        yield sentences.replaced_writes(target, _paths(release, answer.replaced_writes), volume)
+    if answer.removed_ignored:
+        yield sentences.removed_ignored(target, _paths(release, answer.removed_ignored), volume)
     if answer.replaced_ignored and not release.files.facts.is_sole:
         yield sentences.replaced_ignored(target, _paths(release, answer.replaced_ignored))
 
@@ -129,5 +149,7 @@ def _notes(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -
                 f"Files that are {fate}: {sentences.names(target, _paths(release, paths))}. "
                 f"'swarm-cli volume backup --removed {volume} FILE' gets them back."
             )
+    if release.files.belongs_to_cluster:
+        return
     if lacking := [path for path in _paths(release, answer.kept) if not is_within(path, release.files.left_out)]:
         yield sentences.kept(target, lacking)

@@ -42,6 +42,7 @@ class Convergence:
     folder_warnings: tuple[str, ...] = ()  #: about folders of the project whose files differ among tasks
     has_only_started: bool = False  #: a wait until "started" has ended for it
     since_start: str = ""  #: in a wait until "started": what has gone wrong since
+    lacks_files: bool = False  #: changes of the project's files were not applied
 
     @property
     def count(self) -> str:
@@ -252,5 +253,6 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         unsent_files=tuple(progress.unsent_files),
         folder_warnings=tuple(progress.folder_warnings),
         has_only_started=progress.verdict == progress.VERDICT_STARTED,
+        lacks_files=progress.lacks_files or bool(progress.unsent_files),
         since_start=progress.reason if progress.verdict == progress.VERDICT_STARTED else "",
     )

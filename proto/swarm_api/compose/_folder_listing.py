@@ -133,14 +133,21 @@ class FolderListing:
     """The entries at and below a mounted path, without their data."""
 
     def __init__(
-        self, files: FileSource, source: Path, project: Path, is_shown: Callable[[Path], bool], apart: Collection[Path]
+        self,
+        files: FileSource,
+        source: Path,
+        project: Path,
+        is_shown: Callable[[Path], bool],
+        apart: Collection[Path],
+        *,
+        asks_git: bool = True,
     ) -> None:
         """The folders in `apart` lie inside this one, and come to the cluster by mounts of their own."""
         self._files, self._source, self._is_shown, self._apart = files, source, is_shown, apart
         self._disk = files if isinstance(files, DiskFiles) else None
         self._checkout = Checkout(path=os.fsencode(os.path.relpath(source, project)))
         top = project if source.is_relative_to(project) else source
-        self._git = self._ask_git(top, project)
+        self._git = self._ask_git(top, project) if asks_git else None
         self._ignore_files = self._git or _IgnoreFiles(files, top, source, self._checkout)
         self._tracked = _Piece(None)
         self._pieces: dict[str, _Piece] = {}
@@ -167,6 +174,10 @@ class FolderListing:
         """Note that there was no room for this piece."""
         if path in self._pieces:
             self._pieces[path].obstacle = _TOO_LARGE
+
+    def note_apart(self, inner: Path) -> None:
+        """Note that a folder inside this one comes to the cluster by a mount of its own."""
+        self._checkout.left_out.add(path=os.fsencode(inner.relative_to(self._source)))
 
     def entries(self) -> dict[str, Entry]:
         """Return those that are not left out."""
@@ -248,7 +259,7 @@ class FolderListing:
     def _add_folder(self, path: str) -> bool:
         """Add a folder, and say whether to look into it."""
         if self._source / path in self._apart:
-            self._checkout.left_out.add(path=os.fsencode(path))
+            self.note_apart(self._source / path)
             return False
         by_patterns = self._ignore_files.enter(path)
         state = by_patterns if self._git else UNTRACKED

@@ -29,13 +29,16 @@ class SentFolders:
     def add(self, sent: SentBind, *, is_writable: bool) -> bool:
         """Describe a service's mount. Return whether the manager gets an offer in the place of a path on the nodes."""
         bind, files = sent.bind, self._carried.files
-        if files.is_file(bind.source) and not (is_writable or self._is_ignored_file(sent)):
+        has_key = bind.source in self._folders.whose and bool(sent.replaced)
+        if files.is_file(bind.source) and not (is_writable or has_key or self._is_ignored_file(sent)):
             return False
         is_node_path = not (is_writable or sent.replaced or bind.source in self._folders.volumes)
         folder = self._describe(bind.source, self._project_of(sent), is_partial=is_node_path)
         if is_node_path and bind.source not in self._partial:
             return False
-        folder.places.add(service=sent.service, target=bind.target)
+        place = folder.places.add(service=sent.service, target=bind.target)
+        if has_key and bind.takes_any_node:
+            place.takes_any_node = True
         if is_node_path:
             folder.partial_mounts.extend(self._partial_mounts(sent))
         if self._written.may_be_written(bind.source) and not bind.takes_any_node:
@@ -75,17 +78,31 @@ class SentFolders:
     def _describe(self, source: Path, project: Path, *, is_partial: bool) -> SentFolder:
         if source in self._described:
             return self._described[source]
-        apart = set(filter(self._is_too_much, self._folders.sent_inside(source)))
-        listing = FolderListing(self._carried.files, source, project, self._written.shown_in(source), apart)
+        listing = self._list(source, project, asks_git=True)
+        whose = self._folders.whose.get(source)
+        if whose and is_partial and not listing.fit_into(self._carried.room_bytes):
+            listing = self._list(source, project, asks_git=False)  # so that tracked files are uploaded too
         folder = self._described[source] = SentFolder(name=self._folders.names[source])
         if source in self._carried.without_git:
             listing.leave_out(GIT_FOLDER)
         if is_partial and not self._pack_rest(source, listing):
             return folder
         folder.listing.CopyFrom(listing.archive())
+        if whose:
+            folder.listing.checkout.files = whose
         if is_partial:
             folder.node_path = str(source)
         return folder
+
+    def _list(self, source: Path, project: Path, *, asks_git: bool) -> FolderListing:
+        apart = set(filter(self._is_too_much, self._folders.sent_inside(source)))
+        is_shown = self._written.shown_in(source)
+        listing = FolderListing(self._carried.files, source, project, is_shown, apart, asks_git=asks_git)
+        for inner in self._folders.mounted_inside(source):
+            # To give a folder its own mount is not to delete the files that this one has there.
+            if self._folders.whose.keys() & {source, inner} and not is_shown(inner):
+                listing.note_apart(inner)
+        return listing
 
     def _pack_rest(self, source: Path, listing: FolderListing) -> bool:
         """Pack what is not left out, and say whether that was possible."""

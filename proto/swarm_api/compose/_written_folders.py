@@ -97,24 +97,29 @@ class WrittenFolders:
         return bool(self.carried.writable[source])
 
     def may_be_written(self, source: Path) -> bool:
-        """Say whether a service may write there, also by a mount inside or around it."""
+        """Say whether a service may write there, also by a mount inside or around it, or needs a volume anyway."""
         files = self.carried.files
         if files.is_file(source):
             return source in self.folders.written and self._is_for_data(source)
+        if source in self.folders.too_large_for_copies:
+            return True
         related = (source, *source.parents, *self.folders.sent_inside(source))
         return any(path in self.folders.written and not files.is_file(path) for path in related)
 
     def _is_for_data(self, file: Path) -> bool:
         """Say whether a single file is empty or a database. Any other stays in the node's memory, as a secret does."""
+        if self.folders.belongs_to_cluster(file):
+            return True
         with suppress(OSError):
             data = self.carried.files.read(file, MAX_ARCHIVE_BYTES)
             return not data or data.startswith(SQLITE_HEADER)
         return False
 
     def shown_in(self, source: Path) -> Callable[[Path], bool]:
-        """Return a test of whether any service sees a path below this one."""
+        """Return a test of whether any service sees a path below this one, outside the cluster's inner folders."""
         tests = [shown_by(source, bind.target, bind.targets) for bind in self.folders.binds_of(source)]
-        return lambda path: any(is_shown(path) for is_shown in tests)
+        of_cluster = set(filter(self.folders.belongs_to_cluster, self.folders.sent_inside(source)))
+        return lambda path: path not in of_cluster and any(is_shown(path) for is_shown in tests)
 
     def _pack(self, source: Path) -> list[ConfigReference]:
         """Return the parts of one archive for all services, so that they begin with the same volume."""

@@ -27,10 +27,13 @@ from swarm_api.spec.validation_container import TMPFS_OPTION
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.mounts import check_mount, parse_type
 from swarm_api.syntax.quantities import parse_mode, parse_size
-from swarm_api.types_pb2 import ConfigReference, Mount
+from swarm_api.text.enums import as_listed
+from swarm_api.types_pb2 import Checkout, ConfigReference, Mount
 
 _MAX_NESTED = 1000  # mounts of one project
 _ANY_NODE_KEY = "x-any-node"
+_FILES_KEY = "x-files"
+_FILES_VALUES = {"checkout": Checkout.FILES_CHECKOUT, "cluster": Checkout.FILES_CLUSTER}
 _ONE_NODE = (
     "mounts Docker's socket: through it a task sees the containers of one node only, its own. To route requests to "
     "all nodes, use 'x-routes'; the label swarm.docker.socket=true gives a socket with the cluster's view."
@@ -59,6 +62,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
     for volume in volumes:
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
+        whose = place.parse(_FILES_KEY, _parse_files)
         mount = section.warnings.attempt(partial(_mount, project, carried.names, place))
         if mount is None:
             continue
@@ -69,10 +73,14 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack
         elif mount.type == Mount.TYPE_BIND and folder is not None:
-            stays = is_pinned and volume.keys.get("read_only") is False
+            folders = _data_folders(project, carried)
+            section.warnings.attempt(partial(_check_files_key, mount, whose, folders, place))
+            stays = is_pinned and volume.keys.get("read_only") is False and Path(mount.source) not in folders.whose
             sent = _mount_from_project(
                 spec, mount, project, carried, place, folder=folder, mounted=mounted, stays=stays
             )
+        if whose and sent is None:
+            place.warnings.add((*place.position, _FILES_KEY), "has no effect: this is not a path of the project.")
         if _ANY_NODE_KEY in volume.keys and mount.source and not mount.HasField("bind_any_node"):
             place.warnings.add((*place.position, _ANY_NODE_KEY), "has no effect: this is not a path on the nodes.")
         if mount.bind_create_source and not (is_pinned or mount.bind_any_node):
@@ -86,6 +94,24 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             carried.sent.append(_with_mount_for_backups(spec, sent, project, carried))
         add_recreation(spec, project, volume, mount, section.warnings)
     container.mounts.extend(scratch)
+
+
+def _parse_files(value: object) -> Checkout.Files.ValueType:
+    word = as_listed(str(value).strip(), _FILES_VALUES)
+    if word not in _FILES_VALUES:
+        raise ValueError(f"{value!r} does not say whose files these are; use checkout or cluster")
+    return _FILES_VALUES[word]
+
+
+def _check_files_key(mount: Mount, whose: int | None, folders: DataFolders, place: Section) -> None:
+    """The key holds for the path, so also for its mounts without it."""
+    source = Path(mount.source)
+    if whose and whose != folders.whose.get(source, whose):
+        raise place.error(
+            "another mount of this path has the other value; give all the same", (*place.position, _FILES_KEY)
+        )
+    if mount.bind_any_node and folders.belongs_to_cluster(source):
+        raise place.error("'x-files: cluster' keeps what containers write, and 'x-any-node: true' drops it; choose one")
 
 
 def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMount]:
@@ -160,7 +186,11 @@ def _mount_from_project(
     else:
         mount.bind_create_source = False  # an empty folder cannot stand for the user's files
         if not stays:
-            references, remark = _carry(mount, carried, folder, place, mounted)
+            # Only an archive can stay as it is deployed: a single file's config takes the data of each deploy.
+            as_archive = data_folders.belongs_to_cluster(source)
+            references, remark = _carry(mount, carried, folder, place, mounted, as_archive=as_archive)
+        if source in data_folders.whose and not references:
+            data_folders.too_large_for_copies.add(source)
         if references and carried.files.is_file(source):
             _say_if_written_elsewhere(source, data_folders, folder, place)
     spec.task.container.configs.extend(references)
@@ -193,6 +223,7 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
     if carried.data_folders is None:
         mounted: dict[Path, str] = {}
         binds: list[ProjectBind] = []
+        whose: dict[Path, Checkout.Files.ValueType] = {}
         unreported = Warnings(project.document)  # a service's own conversion reports its problems
         for short, service in project.defined.items():
             with suppress(ComposeError):
@@ -205,8 +236,10 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
                         mounted[path] = carried.volume_for(path, folder)
                         read_only = bool(volume.keys.get("read_only"))
                         binds.append(ProjectBind(path, str(volume.keys.get("target")), targets, read_only))
+                        if value := Section(volume.keys, volume.position, unreported).parse(_FILES_KEY, _parse_files):
+                            whose.setdefault(path, value)
         written = {bind.source for bind in binds if not bind.read_only}
-        carried.data_folders = DataFolders(mounted, carried.files, written, binds)
+        carried.data_folders = DataFolders(mounted, carried.files, written, binds, whose)
     return carried.data_folders
 
 
@@ -233,14 +266,14 @@ def _nest(carried: CarriedFiles, spec: ServiceSpec, outer: Mount, inner: Mount, 
 
 
 def _carry(
-    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: set[str]
+    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: set[str], *, as_archive: bool
 ) -> tuple[list[ConfigReference], Callable[[], None] | None]:
     """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied.
 
     Also return what tells the user the limits of this read-only form.
     """
     source = Path(mount.source)
-    references = carried.carry(source, mount.target, folder, mounted)
+    references = None if as_archive else carried.carry(source, mount.target, folder, mounted)
     takes_new_files = references is not None and not carried.files.is_file(source)
     if references is None:
         try:

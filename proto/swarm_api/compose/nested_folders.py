@@ -8,6 +8,7 @@ from typing import NamedTuple
 from swarm_api.compose.file_source import FileSource
 from swarm_api.spec.host_paths import with_parents
 from swarm_api.spec.project_folders import is_ignored
+from swarm_api.types_pb2 import Checkout
 
 
 class ProjectBind(NamedTuple):
@@ -39,12 +40,15 @@ class DataFolders:
         files: FileSource,
         written: Collection[Path] = (),
         binds: Iterable[ProjectBind] = (),
+        whose: Mapping[Path, Checkout.Files.ValueType] | None = None,
     ) -> None:
         """`mounted` has the name of the volume for each relative path of the project's services."""
         expected = {parent for path in mounted for parent in (path, *path.parents)}
         self.names = mounted
         self.volumes = {path: name for path, name in mounted.items() if is_empty(path, files, expected)}
         self.written = frozenset(written)
+        self.whose = whose or {}  #: the `x-files` of the paths that have the key
+        self.too_large_for_copies: set[Path] = set()  #: those of them that need a volume, even to be read
         self._written = self.volumes.keys() & written
         self._inside = _by_parent(self.volumes)
         self._sent_inside = _by_parent(path for path in mounted.keys() - self.volumes if not files.is_file(path))
@@ -63,6 +67,10 @@ class DataFolders:
     def mounted_inside(self, source: Path) -> list[Path]:
         """Return all mounted folders that lie inside this one, also the empty ones."""
         return [*self.sent_inside(source), *self._inside.get(source, ())]
+
+    def belongs_to_cluster(self, source: Path) -> bool:
+        """Say whether a mount of this path has `x-files: cluster`."""
+        return self.whose.get(source) == Checkout.FILES_CLUSTER
 
     def is_only_read(self, name: str) -> bool:
         """Say whether no service writes to this volume by a mount of its own."""

@@ -122,6 +122,16 @@ class SentFiles:
         """The checkout, of which nothing may be known."""
         return self.checkout or Checkout()
 
+    @property
+    def follows_checkout(self) -> bool:
+        """Whether the mount has `x-files: checkout`."""
+        return self.facts.files == Checkout.FILES_CHECKOUT
+
+    @property
+    def belongs_to_cluster(self) -> bool:
+        """Whether the mount has `x-files: cluster`."""
+        return self.facts.files == Checkout.FILES_CLUSTER
+
     @cached_property
     def files(self) -> list[str]:
         """The paths of files and links, without those that leave a folder empty, such as `.gitkeep`."""
@@ -171,8 +181,9 @@ class SentFiles:
         return entry.git == IGNORED or (entry.git == UNTRACKED and self._is_ignored_without_git(path, entry.is_folder))
 
     def _is_ignored_without_git(self, path: str, is_folder: bool) -> bool:
-        """The patterns then only protect the files of other checkouts. The only one has sent all that it lacks."""
-        return not (self.facts.has_git or self.facts.is_sole) and self._matches_pattern(path, is_folder)
+        """The patterns protect or name the files of other checkouts. The only one has sent all that it lacks."""
+        uses_patterns = self.follows_checkout or not self.facts.is_sole
+        return uses_patterns and not self.facts.has_git and self._matches_pattern(path, is_folder)
 
     def _matches_pattern(self, path: str, is_folder: bool) -> bool:
         in_repository = posixpath.join(os.fsdecode(self.facts.path_in_repository), path).rstrip("/")
@@ -184,12 +195,17 @@ class SentFiles:
         entry, folder = self.entries[path], self.entries.get(posixpath.dirname(path))
         return folder is not None and (folder.uid, folder.gid) != (entry.uid, entry.gid)
 
+    def is_out_of_sight(self, path: str, state: int) -> bool:
+        """Say whether the checkout may have a path that is not among the entries."""
+        may_be_left_out = state != TRACKED or bool(self.facts.files)
+        return self.facts.is_edit or (may_be_left_out and is_within(path, self.left_out))
+
     def says_nothing_of(self, path: str, state: int) -> bool:
         """Say whether a missing path in this state may be missing for another reason than that the user deleted it."""
-        if self.facts.is_edit or (state != TRACKED and is_within(path, self.left_out)):
+        if self.is_out_of_sight(path, state) or is_within(path, self._empty_submodules):
             return True
-        if is_within(path, self._empty_submodules):
-            return True
+        if self.follows_checkout:
+            return False
         if not self.facts.path and any(map(is_cache, path.split("/"))):
             return True
         if state != IGNORED or self.has_build_next_to(path):

@@ -8,7 +8,7 @@ import pytest
 from swarm_api.client.errors import ClientError
 
 from tests.sampling import sampled
-from tests.unit.project_folders.world import DATABASE, World, files_in
+from tests.unit.project_folders.world import DATABASE, World, bind, files_in, make_large
 
 pytestmark = pytest.mark.long
 
@@ -144,6 +144,82 @@ class Story:
         self.deploy(self.chance.choice(self.checkouts), before)
 
 
+class StoryWithKey(Story):
+    """The mount's `x-files` comes, changes and goes, and in some stories the data outgrow a deploy and shrink."""
+
+    def __init__(self, world, seed):
+        super().__init__(world, seed, {part: part for part in PARTS})
+        self.whose = ("checkout", "cluster")[seed % 2]
+        self.may_grow = seed % 4 >= 2
+        self.written = {}  # what containers have written, and the volume still has to have
+        self.of_user = set()  # the texts that the user has copied back
+        self.sent_uploads = set()  # and their paths, if only containers had made them
+
+    def files(self):
+        return self.world.files()
+
+    def run(self, steps):
+        self.deploy(self.checkouts[0], None)
+        actions = [self.commit, self.run_locally, self.write, self.copy_back, self.roll_back, self.down_and_up]
+        actions += [self.change_key, self.change_size]
+        for action in self.chance.choices(actions, [2, 4, 5, 1, 2, 1, 2, 2 * self.may_grow], k=steps):
+            action()
+
+    def deploy(self, checkout, before):
+        checkout.compose({"web": {"volumes": [bind("./site", "/app", self.whose)]}})
+        self.edit(checkout, self.code)
+        response = self.world.up(checkout, allow_mount_changes=True)
+        after, own = self.files(), files_in(checkout.folder / "site")
+        if self.whose == "cluster" and before is not None:
+            assert after == before
+            assert not response.warnings
+        if self.whose == "checkout":
+            untouched = (after.keys() | own.keys()) - self.model.written.keys()
+            assert {path: after.get(path) for path in untouched} == {path: own.get(path) for path in untouched}
+        gone = self.check_nothing_is_lost(may_set_aside=self.whose == "checkout")
+        assert not gone or "Containers have changed" in " ".join(response.warnings)
+
+    def check_nothing_is_lost(self, *, may_set_aside):
+        """Return the containers' files that have left the volume, other than those that the user has copied back."""
+        files = self.files()
+        left = {path: text for path, text in self.written.items() if files.get(path) != text}
+        gone = {path: text for path, text in left.items() if text not in self.of_user}
+        assert may_set_aside or not gone
+        assert "db" not in gone
+        assert gone.keys() & UPLOADS <= self.sent_uploads
+        assert set(gone.values()) <= set(files_in(self.world.folder().with_name("removed")).values())
+        self.written = {path: text for path, text in self.written.items() if path not in left}
+        return gone
+
+    def write(self):
+        change = self.some_change((*CODE[1:], *IGNORED, *UPLOADS))
+        self.world.write(change)
+        self.model.written |= change
+        self.written = {path: text for path, text in (self.written | change).items() if text}
+
+    def copy_back(self):
+        files = self.files()
+        self.of_user.update(files.get(path) for path in (*IGNORED, "data/upload"))
+        self.sent_uploads |= files.keys() & {"data/upload"}
+        super().copy_back()
+
+    def roll_back(self):
+        super().roll_back()
+        self.check_nothing_is_lost(may_set_aside=True)
+
+    def change_key(self):
+        self.whose = self.chance.choice([other for other in ("checkout", "cluster", None) if other != self.whose])
+        self.deploy(self.chance.choice(self.checkouts), self.files())
+
+    def change_size(self):
+        video = self.checkouts[0].folder / "site/data/video"
+        if video.exists():
+            video.unlink()
+        else:
+            make_large(video)
+        self.deploy(self.checkouts[0], self.files())
+
+
 def renamed(files, names):
     return {"/".join(names[part] for part in path.split("/")): text for path, text in files.items()}
 
@@ -158,3 +234,10 @@ def test_nothing_written_is_lost_and_no_name_changes_an_outcome(seed, tmp_path_f
         with closing(World(tmp_path_factory.mktemp(naming))) as world:
             outcomes.append(Story(world, seed, names).run(steps=16))
     assert outcomes[0] == outcomes[1]
+
+
+@pytest.mark.parametrize(
+    "seed", [*sampled(range(12), short=2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(12, 100))]
+)
+def test_nothing_written_is_lost_with_any_value_of_the_key(seed, world):
+    StoryWithKey(world, seed).run(steps=16)

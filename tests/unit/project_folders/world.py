@@ -49,6 +49,12 @@ def _text_of(file):
     return LARGE if file.stat().st_size > MAX_ARCHIVE_BYTES else file.read_text()
 
 
+def bind(source, target, whose, read_only=False):
+    """Return a mount in the long form, with `whose` as its `x-files`."""
+    keys = {"x-files": whose, "read_only": read_only}
+    return {"type": "bind", "source": source, "target": target} | {key: value for key, value in keys.items() if value}
+
+
 def is_unchanged(response):
     return all(one.action == StackChange.ACTION_UNCHANGED for one in response.changes)
 
@@ -160,8 +166,9 @@ class World:
         return response
 
     def rollback(self):
-        self.client.stacks.rollback("shop")
+        response = self.client.stacks.rollback("shop")
         self.cluster.run(120)
+        return response
 
     def down(self, **options):
         self.client.connection.call(lambda stub: stub.RemoveStack, RemoveStackRequest(id="shop", **options))
@@ -188,7 +195,8 @@ def problems(world):
 
 
 def set_aside(world):
-    return {path.partition("/")[2]: text for path, text in files_in(world.folder().with_name("removed")).items()}
+    found = files_in(world.folder().with_name("removed"))
+    return {path.partition("/")[2]: text for path, text in found.items() if "/" in path}
 
 
 def make_large(path):

@@ -4,7 +4,7 @@ It is a merge of three states: what deploys have put there, what this release ha
 the table in docs/reference/project-files.md, and `merge` applies it in two passes:
 
 1. Each path gets its own `Fate`. A change of the user's is a conflict if a container has written that file.
-2. A conflict holds back the changes of the files that belong to it.
+2. A conflict holds back the changes of the files that belong to it. With `x-files: checkout`, it is applied instead.
 
 A change that is not applied leaves the path's `Record` as it was, so every later merge finds and names it again.
 """
@@ -85,6 +85,7 @@ class Merge:
     found: dict[str, str]  #: the paths to write or remove, each with the digest that the decision rests on
     not_applied: list[str]  #: the files to name to the user
     databases: list[str]  #: not applied either, but no problem: a local run changes them, and nobody wants that sent
+    replaced_writes: list[str]  #: the containers' changes that `x-files: checkout` sets aside
 
 
 def merge(
@@ -121,7 +122,7 @@ class _Merger:
         self._before, self._sent, self._volume = before, sent, volume
         self._release, self._overwrite = release, overwrite
         self._digests = {path: entry_digest(path, entry) for path, entry in sent.entries.items()}
-        self._uploads = sent.uploads
+        self._uploaded_paths = {path for path, upload in sent.uploads.items() if upload.stamp}
         self._fates: dict[str, Fate] = {}
         self._with_deletions: set[str] = set()
         self._present = cache(volume.digest)
@@ -133,21 +134,25 @@ class _Merger:
         for path in sorted(self._before.keys() | self._digests.keys()):
             fates[path] = self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
         self._overwrite_where_asked()
+        lets_checkout_win = self._sent.follows_checkout and not is_loaded
+        replaced_writes = self._let_checkout_win() if lets_checkout_win else []
         conflicts = [path for path in fates if fates[path] is Fate.CONFLICT]
         loaded = [path for path in self._volume.files_below("") if path not in self._before] if is_loaded else []
         # No later merge knows of the load, so what it holds back counts as deleted by a container.
-        self._hold_back([*conflicts, *loaded], Fate.CONFLICT if is_loaded else Fate.HELD)
+        if not lets_checkout_win:
+            self._hold_back([*conflicts, *loaded], Fate.CONFLICT if is_loaded else Fate.HELD)
         records = {path: record for path in fates if (record := self._next_record(path)) is not None}
         found = {path: self._present(path) for path in fates if fates[path] in (Fate.APPLY, Fate.OVERWRITE)}
         named = list(filter(self._is_named, fates))
         not_applied = [path for path in named if not self._is_live_database(path)]
-        return Merge(fates, records, found, not_applied, list(filter(self._is_live_database, named)))
+        return Merge(fates, records, found, not_applied, list(filter(self._is_live_database, named)), replaced_writes)
 
     # Each path by itself
 
     def _fate_of_sent(self, path: str) -> Fate:
         old, new = self._old(path), self._digests[path]
-        if new in (old.digest, old.copied_back):
+        last_sent = (old.copied_back or old.digest,) if self._sent.follows_checkout else (old.digest, old.copied_back)
+        if new in last_sent:
             return Fate.UNCHANGED
         if new == self._present(path):
             return Fate.UNCHANGED if new == FOLDER else Fate.COPIED_BACK
@@ -167,6 +172,8 @@ class _Merger:
         old = self._old(path)
         if self._present(path) == ABSENT:
             return Fate.UNCHANGED
+        if self._sent.facts.files and is_within(path, self._uploaded_paths):
+            return Fate.KEPT  # the uploads decide there
         if self._release and old.absent_from == self._release and not self._is_clusters(path):
             return Fate.APPLY  # a rollback takes away what came after its release
         database = self._database_of(path)
@@ -182,13 +189,15 @@ class _Merger:
     def _is_no_deletion(self, path: str) -> bool:
         if self._is_uploaded(path) or self._sent.says_nothing_of(path, self._git_state(path)):
             return True
+        if self._sent.follows_checkout:
+            return False
         if self._git_state(path) == IGNORED and self._sent.has_build_next_to(path):
             return not self._has_evidence(path)  # `uploads/.gitkeep` has data that no checkout is to speak for
         return not self._sent.facts.has_git and self._went_with_written_folder(path)
 
     def _is_uploaded(self, path: str) -> bool:
         """Say whether the path belongs to a folder that has come by a stream as a whole."""
-        return "" in self._uploads and path not in self._digests and not self._sent.files
+        return "" in self._uploaded_paths and path not in self._digests and not self._sent.files
 
     def _went_with_written_folder(self, path: str) -> bool:
         """Say whether git never tracked the file as far as we know, and a written folder around it has gone whole."""
@@ -205,7 +214,8 @@ class _Merger:
         return bool(checkout.path) or checkout.is_sole or self._old(path).git == TRACKED
 
     def _is_in_the_way(self, folder: str) -> bool:
-        return self._present(folder) not in (ABSENT, FOLDER) and self._fates.get(folder) is not Fate.APPLY
+        is_replaced = self._fates.get(folder) in (Fate.APPLY, Fate.OVERWRITE)
+        return self._present(folder) not in (ABSENT, FOLDER) and not is_replaced
 
     # What is the cluster's
 
@@ -277,6 +287,32 @@ class _Merger:
 
     # The user's word
 
+    def _let_checkout_win(self) -> list[str]:
+        """Apply what both sides have changed, and set aside what git cannot bring back. Return containers' changes."""
+        replaced = []
+        for path in list(self._fates):  # folders come before their files
+            is_removed = self._fates[path] is Fate.APPLY and path not in self._digests
+            if is_removed and self._git_state(path) == IGNORED and self._present(path) != FOLDER:
+                self._fates[path] = Fate.OVERWRITE
+            if self._fates[path] not in _NOT_APPLIED or self._must_stay(path):
+                continue
+            for member in self._with_journals(path):
+                present, old = self._present(member), self._old(member)
+                if present == self._digests.get(member, ABSENT):
+                    continue
+                self._fates[member] = Fate.APPLY if present in (ABSENT, FOLDER) else Fate.OVERWRITE
+                if present not in (ABSENT, FOLDER, old.digest, old.copied_back):
+                    replaced.append(member)
+        return replaced
+
+    def _must_stay(self, path: str) -> bool:
+        """Say whether the checkout's change would cost a live database, or files that only containers have made."""
+        if self._is_live_database(path):
+            return True
+        if path not in self._digests:
+            return False
+        return self._present(path) == FOLDER or any(map(self._is_in_the_way, parents_of(path)))
+
     def _overwrite_where_asked(self) -> None:
         for path in list(filter(self._is_asked_for, self._fates)) if self._overwrite else ():
             for member in self._with_journals(path):
@@ -295,7 +331,7 @@ class _Merger:
 
     def _is_named(self, path: str) -> bool:
         """Say whether this is a change of the deploying checkout, and is not applied."""
-        if self._fates[path] not in _NOT_APPLIED or is_of_git(path):
+        if self._fates[path] not in _NOT_APPLIED or is_of_git(path) or self._sent.belongs_to_cluster:
             return False
         if (entry := self._sent.entries.get(path)) is not None:
             return not entry.is_kept and (not entry.is_folder or self._present(path) != ABSENT)

@@ -15,7 +15,10 @@ from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.volumes.sent_list import read_list
+from swarm_worker.volumes.uploaded_files import UploadedFiles
 from swarm_worker.volumes.written_folder import WrittenFolder, merging
+
+_MAX_UPLOADED_NAMES = 5000  # of each kind: an upload may have any number of files, and the answer is one message
 
 
 class FilePreviewRpcs(ContainerRpcs):
@@ -38,20 +41,33 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     check_tree(request.files)
     sent = SentFiles.of(request.files, request.file_name)
     with merging:
-        written = WrittenFolder(folder, read_list(folder), sent)
+        listed = read_list(folder)
+        written = WrittenFolder(folder, listed, sent)
         decided = written.plan(request.overwrite)
+        sortings, uploaded = UploadedFiles(folder).preview(listed, sent) if sent.follows_checkout else ([], {})
+    replaced_writes = set(decided.replaced_writes)
     response = PreviewFilesResponse(not_applied=map(os.fsencode, decided.not_applied))
     response.databases.extend(map(os.fsencode, decided.databases))
     for path, fate in decided.fates.items():
         found = written.before[path].digest if fate is Fate.KEPT else decided.found.get(path, ABSENT)
-        if found in (ABSENT, FOLDER) or is_of_git(path):
+        if found in (ABSENT, FOLDER) or is_of_git(path) or (sortings and path in uploaded):
             continue
+        is_set_aside_by_key = fate is Fate.OVERWRITE and not request.overwrite
         if fate is Fate.KEPT:
             response.kept.append(os.fsencode(path))
+        elif path in replaced_writes:
+            response.replaced_writes.append(os.fsencode(path))
+        elif path not in sent.entries and is_set_aside_by_key:
+            response.removed_ignored.append(os.fsencode(path))
         elif path not in sent.entries:
             response.removed.append(os.fsencode(path))
         elif fate is Fate.OVERWRITE:
             response.overwritten.append(os.fsencode(path))
         elif sent.is_ignored(path):
             response.replaced_ignored.append(os.fsencode(path))
+    for sorting in sortings:
+        removed = [path for path in sorting.removed if path not in sent.entries]
+        response.removed_ignored.extend(map(os.fsencode, removed[:_MAX_UPLOADED_NAMES]))
+        response.replaced_writes.extend(map(os.fsencode, sorting.replaced_writes[:_MAX_UPLOADED_NAMES]))
+        response.databases.extend(map(os.fsencode, sorting.databases[:_MAX_UPLOADED_NAMES]))
     return response

@@ -41,9 +41,8 @@ from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.transfers.disk import require_room
 from swarm_worker.volumes.copying import DamagedError, Receiver, copied_bytes, frames
-from swarm_worker.volumes.own_entries import is_real_folder
 from swarm_worker.volumes.reader import ChangedError, fingerprint, opened, read_folder
-from swarm_worker.volumes.removed_files import removed_files_of
+from swarm_worker.volumes.removed_files import has_removed_files, removed_files_of
 from swarm_worker.volumes.staging import Staging, clear_noted, sync_file_system
 from swarm_worker.volumes.uploaded_files import keep_upload
 from swarm_worker.volumes.writer import refuse_privileged_attributes
@@ -115,9 +114,9 @@ class VolumeRpcs(ContainerRpcs):
         """The files of a volume."""
         name, folder = request.volume, (await self._volume(request.volume)).folder
         if request.removed:
-            folder = removed_files_of(folder)
-            if not await _on_thread(is_real_folder, folder):
+            if not await _on_thread(has_removed_files, folder):
                 raise RefusedError(f"No deploy has removed or overwritten a file of {name} on this node.")
+            folder = removed_files_of(folder)
         with (
             explained(name, "read"),
             opened(bytes(folder), os.O_PATH) as handle,

@@ -120,12 +120,12 @@ class _Volume:
             sent_list.write_list(folder, self._fill_new(sent), is_inside=False)
         elif is_empty and "" in sent.entries:
             self._files.set_access("", _access_of(sent.entries[""]))
-        has_database = bool(sent.ignored_databases) and not self._mount.read_only
+        begins_written = (bool(sent.ignored_databases) or sent.belongs_to_cluster) and not self._mount.read_only
         listed = sent_list.read_list(folder)
         listed.format = max(listed.format, self._format(sent))
         is_as_sent = sent_list.is_untouched(folder) and listed.release == self._release
         not_applied: list[str] = []
-        if has_database or not (may_stay_unwritten and is_as_sent):
+        if begins_written or not (may_stay_unwritten and is_as_sent):
             sent_list.mark_written(folder)
             not_applied = self._merge(listed, sent) if self._has_turn(listed) else []
         if not self._task.spec.one_off:
@@ -175,7 +175,8 @@ class _Volume:
         overwrite = paths_to_overwrite(consent.paths, folder_of_mount(self._mount)) if is_due else []
         is_other_release = listed.release != self._release
         not_applied = []
-        if not self._mount.read_only:  # a reader may start while the writer still has the old data open
+        # A reader may start while the writer still has the old data open. The checkout's folders need no writer.
+        if sent.follows_checkout or not self._mount.read_only:
             not_applied += UploadedFiles(self._folder).apply(listed, sent, self._release, self._is_folder_at)
         not_applied += WrittenFolder(self._folder, listed, sent).apply(self._release, overwrite, self._is_folder_at)
         listed.overwritten_ns = max(listed.overwritten_ns, consent.asked_ns)

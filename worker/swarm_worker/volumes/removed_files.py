@@ -14,10 +14,16 @@ from swarm_api.spec._sent_files import FOLDER, JOURNAL_ENDINGS
 
 from swarm_worker.core.sent_files import Record
 from swarm_worker.volumes.folder_files import FolderFiles
+from swarm_worker.volumes.own_entries import is_real_folder
 from swarm_worker.volumes.sent_list import Overwrite, SentList, key_of
 
 KEPT_REMOVALS = 20
 REMOVED, OVERWRITTEN = "removed", "overwritten"
+#: With `x-files: checkout`: what a deploy has warned of, and earlier uploads that no container had changed.
+REPLACED, SUPERSEDED = "replaced", "superseded"
+_KEPT_PLACES = {REMOVED: KEPT_REMOVALS, REPLACED: 3, SUPERSEDED: 3}
+#: Begins the names of the files of `upload_records.py`.
+RECORD_PREFIX = "uploaded-"
 
 
 def removed_files_of(folder: Path) -> Path:
@@ -25,13 +31,19 @@ def removed_files_of(folder: Path) -> Path:
     return folder.with_name("removed")
 
 
+def has_removed_files(folder: Path) -> bool:
+    """Say whether a deploy has set anything aside for the volume."""
+    home = removed_files_of(folder)
+    return is_real_folder(home) and any(not path.name.startswith(RECORD_PREFIX) for path in home.iterdir())
+
+
 def new_place(folder: Path, kind: str, sparing: str = "") -> Path:
     """Make a folder for one deploy's files. Overwritten ones stay for good: no one else has what a container wrote."""
     home = removed_files_of(folder)
     home.mkdir(mode=0o700, exist_ok=True)
     place = home / f"{kind}-{datetime.now(UTC):%Y-%m-%dT%H%M%S.%f}"
-    if kind == REMOVED:
-        for old in sorted(home.glob(f"{REMOVED}-*"), reverse=True)[KEPT_REMOVALS - 1 :]:
+    if kind in _KEPT_PLACES:
+        for old in sorted(home.glob(f"{kind}-*"), reverse=True)[_KEPT_PLACES[kind] - 1 :]:
             if old.name != sparing:
                 shutil.rmtree(old)
     place.mkdir()

@@ -29,6 +29,7 @@ class WrittenFolder:
             folder, lambda path: key_of(path) in mount_points and key_of(path) not in listed.files
         )
         self._aside = cache(partial(removed_files.new_place, folder))
+        self._kind_of_overwrite = removed_files.OVERWRITTEN
         self._failed: set[str] = set()
         self._is_first_release = not listed.release and self._is_owned_as_sent()
         self.before = self._records_by_path()
@@ -52,6 +53,8 @@ class WrittenFolder:
             undo_overwrite(self._folder, self._listed, self.before)
             self.before = self._records_by_path()
         decided = self.plan(overwrite, release)
+        if self._sent.follows_checkout and not overwrite:  # that happens at every deploy, so it cannot stay for good
+            self._kind_of_overwrite = removed_files.REPLACED
         if overwritten := [path for path, fate in decided.fates.items() if fate is Fate.OVERWRITE]:
             self._note_overwrite(release, overwritten)
         records = dict(decided.records)
@@ -71,7 +74,7 @@ class WrittenFolder:
     def _note_overwrite(self, release: str, paths: list[str]) -> None:
         if release != self._listed.release:
             records = {key_of(path): self.before.get(path, Record()) for path in paths}
-            place = self._aside(removed_files.OVERWRITTEN).name
+            place = self._aside(self._kind_of_overwrite).name
             self._listed.last_overwrite = Overwrite(self._listed.release, place, records)
 
     def _deleted_in(self) -> set[str]:
@@ -137,7 +140,7 @@ class WrittenFolder:
             self._files.remove_empty_folder(path)
         elif is_asked_for:
             with suppress(FileNotFoundError):
-                self._files.move_to(FolderFiles(self._aside(removed_files.OVERWRITTEN)), path)
+                self._files.move_to(FolderFiles(self._aside(self._kind_of_overwrite)), path)
         elif entry is None or entry.is_folder:
             if self._files.digest(path) != found:
                 raise FileExistsError

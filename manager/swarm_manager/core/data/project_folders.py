@@ -137,18 +137,22 @@ def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
     if not (folders and _may_write(task)):
         return set()
     fellows = {service.id for folder in folders for service in services_with(view, folder)}
-    if not begins_with_database(task):
+    if not begins_written(task):
         is_spread = view.services[task.service_id].spec.replicated.replicas > 1
         fellows = set() if is_spread else fellows - {task.service_id}
     tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
-    if begins_with_database(task):  # the tasks of an earlier release may be spread
-        tasks = (other for other in tasks if any(mount.has_ignored_database for mount in other.spec.container.mounts))
+    if begins_written(task):  # the tasks of an earlier release may be spread
+        tasks = (other for other in tasks if any(map(_counts_as_written, other.spec.container.mounts)))
     return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other)}
 
 
-def begins_with_database(task: Task) -> bool:
+def begins_written(task: Task) -> bool:
     """Say whether a folder will count as written once the task starts, so that all replicas belong on one node."""
-    return any(mount.has_ignored_database and not mount.read_only for mount in open_folders(task.spec.container))
+    return any(_counts_as_written(mount) and not mount.read_only for mount in open_folders(task.spec.container))
+
+
+def _counts_as_written(mount: Mount) -> bool:
+    return mount.has_ignored_database or mount.is_shared
 
 
 def _may_write(task: Task) -> bool:

@@ -10,6 +10,11 @@ from swarm_manager.core.state.snapshot import View
 
 HOW_TO_APPLY = "deploy a checkout with --overwrite-files=PATH for each file; that sets the cluster's version aside"
 HOW_TO_UPLOAD = "deploy with --overwrite-files=PATH; that sets aside all that the cluster has there"
+HOW_TO_SETTLE = (
+    "To settle it for every deploy, give the mount one of two lines. With 'x-files: checkout', your changes arrive, "
+    "and the cluster's versions of these files are set aside. With 'x-files: cluster', they stay as the cluster has "
+    "them, and no other change of yours reaches that folder either."
+)
 
 
 def files_not_applied(view: View, service: Service) -> list[str]:
@@ -25,4 +30,4 @@ def why_not_applied(paths: Iterable[str]) -> str:
 
 def not_applied(paths: Iterable[str]) -> str:
     """Return the reason with its remedy."""
-    return f"{why_not_applied(paths)} If you want yours, {HOW_TO_APPLY}."
+    return f"{why_not_applied(paths)} If you want yours, {HOW_TO_APPLY}. {HOW_TO_SETTLE}"

@@ -122,7 +122,7 @@ def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy
         return sorted(claimed, key=lambda one: ns(one[1].created_at))[:1]
     name = task.service_annotations.name
     volume, service = view.named(VOLUME, mount.source), view.services.get(task.service_id)
-    if volume is None or not volume.is_shared:
+    if volume is None or not (volume.is_shared or mount.is_shared):
         makes_its_own = any(maker_of(copy) == name for _, copy in found)
         if makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found)):
             return []

@@ -41,8 +41,9 @@ def file_problems(view: View, service: Service) -> Iterator[Problem]:
             title=f"{name_of(service)} lacks changes to its files",
             reason=" ".join(reasons),
             remedy=Remedy(
-                action="Undo your changes or copy the cluster's files into the project, and deploy again.",
-                cli="undo your changes or move your copy out of the project to keep the cluster's files, or "
+                action="Give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, and "
+                "deploy again.",
+                cli="give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, or "
                 f"{HOW_TO_UPLOAD if large else HOW_TO_APPLY}",
             ),
         )

@@ -56,6 +56,7 @@ class Draft:
         self.written: list[WrittenRelease] = []
         self.due_uploads: list[tuple[SentFolder, FolderUpload]] = []  #: without their volumes and nodes
         self.new_uploads: dict[str, list[Checkout.Upload]] = {}  #: by folder
+        self.large_paths: dict[str, set[str]] = {}  #: where the checkout has data for uploads, by folder
         self.too_large: dict[str, list[str]] = defaultdict(list)  #: the paths of changes that stay behind, by service
         self.unused_paths = set(request.overwrite_files)
 

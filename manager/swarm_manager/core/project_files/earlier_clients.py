@@ -53,7 +53,7 @@ def _keep_folders(draft: Draft, service: str) -> None:
             continue
         wanted = draft.folder_mount(folder, Place(service=service, target=mount.target), read_only=mount.read_only)
         if copies := _copies_for(draft, service, mount):
-            _pack(draft, wanted, copies)
+            pack_copies(draft, wanted, copies)
         if wanted.files or (mount.project_folder and any(is_below(mount.target, outer) for outer in kept)):
             draft.request.folder_mounts.append(wanted)
             kept.append(canonical(mount.target))
@@ -72,7 +72,8 @@ def _copies_for(draft: Draft, service: str, mount: Mount) -> list[ConfigReferenc
     return [file for file in copies_at(draft.containers[service], mount.target) if is_own(file.target.name)]
 
 
-def _pack(draft: Draft, wanted: FolderMount, copies: list[ConfigReference]) -> None:
+def pack_copies(draft: Draft, wanted: FolderMount, copies: list[ConfigReference]) -> None:
+    """Let the mount take the place of these read-only copies, with an archive of their files."""
     target = wanted.mount.target
     files = read_files(copies, target, draft.sent_configs)
     if files is None:

@@ -2,11 +2,12 @@
 
 The request binds the path, as release 0.5 does, and offers mounts with the files that do fit. A release remembers the
 stamps of its uploads. Data with another stamp are named as not applied, until the user asks to overwrite their path.
+With `x-files: checkout` they are uploaded at once, and with `x-files: cluster` they are passed over.
 """
 
 import os
 import posixpath
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
 from swarm_api.naming import STACK_LABEL
@@ -27,7 +28,7 @@ from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Mount
 
 from swarm_manager.core.data.project_folders import has_volume
-from swarm_manager.core.data.unapplied_files import HOW_TO_UPLOAD
+from swarm_manager.core.data.unapplied_files import HOW_TO_SETTLE, HOW_TO_UPLOAD
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
@@ -97,6 +98,7 @@ class _LargeFolder:
         self._has_volume = has_volume(draft.view, folder.name)
         self._is_on_a_node = _is_on_a_node(draft, survey, folder.node_path)
         self._is_writable = any(wanted.mount.project_folder for wanted in self._offers)
+        self._follows_checkout = self._listed.follows_checkout and self._is_writable
         self._data = [item for item in folder.listing.checkout.left_out if item.is_data]
 
     def decide(self) -> None:
@@ -109,7 +111,8 @@ class _LargeFolder:
         is_first = self._is_writable and not self._has_volume and self._deployed is None
         pieces = self._pieces(is_whole=is_whole)
         asked = self._asked_for(pieces)
-        if self._has_outgrown_deploys() and not asked:
+        draft.large_paths[self._folder.name] = set(pieces)
+        if self._has_outgrown_deploys() and not (asked or self._follows_checkout or self._listed.belongs_to_cluster):
             then = "it is uploaded, and later only on request" if is_whole else "the deployed files stay"
             draft.findings.objections.append(f"{self._folder.node_path} cannot be sent whole any more, so {then}.")
             is_first = is_whole
@@ -121,8 +124,10 @@ class _LargeFolder:
         if is_unclaimed and self._folder.upload_id:
             is_first = is_whole or self._deployed is None
         arriving = pieces if is_first else asked
+        if self._follows_checkout:
+            arriving = self._changed_with_journals(pieces) | arriving
         if arriving:
-            self._upload(arriving, is_whole=is_whole, replaces=self._has_volume and not is_unclaimed)
+            self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and not is_unclaimed)
         self._name_as_not_applied([piece for path, piece in pieces.items() if path not in arriving])
 
     def _pieces(self, *, is_whole: bool) -> dict[str, Checkout.LeftOut]:
@@ -140,14 +145,25 @@ class _LargeFolder:
             shown = shown_path(self._folder.node_path, path)
             if path in self._listed.entries and self._listed.entries[path].git == TRACKED:
                 continue
-            if not self._is_writable:
+            is_only_read = self._listed.belongs_to_cluster and all(one.mount.read_only for one in self._offers)
+            if is_only_read or not self._is_writable:
                 raise FolderError(f"{shown} is too large for read-only copies; {_WITHOUT_UPLOAD}.")
             if path not in pieces or database_of(path, pieces.__contains__) != path:
                 raise FolderError(f"{shown} is a part of data that are only uploaded as a whole; name all of them.")
         with_journals = {path + ending for path in paths for ending in ("", *JOURNAL_ENDINGS)}
         return {path: piece for path, piece in pieces.items() if path in with_journals}
 
-    def _upload(self, pieces: dict[str, Checkout.LeftOut], *, is_whole: bool, replaces: bool) -> None:
+    def _has_changed(self, piece: Checkout.LeftOut) -> bool:
+        return self._uploaded.get(os.fsdecode(piece.path), Checkout.Upload()).stamp != piece.stamp
+
+    def _changed_with_journals(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
+        """Return the pieces that differ from their uploads. A database and its journals only go together."""
+        changed = {database_of(path, pieces.__contains__) for path in pieces if self._has_changed(pieces[path])}
+        return {path: piece for path, piece in pieces.items() if database_of(path, pieces.__contains__) in changed}
+
+    def _upload(
+        self, pieces: dict[str, Checkout.LeftOut], asked: Container[str], *, is_whole: bool, replaces: bool
+    ) -> None:
         draft, folder = self._draft, self._folder
         if not (folder.upload_id and self._has_volume):
             paths = map(os.fsencode, pieces)
@@ -156,19 +172,23 @@ class _LargeFolder:
         upload_id = folder.upload_id if replaces else ""
         draft.new_uploads[folder.name] = [
             Checkout.Upload(
-                path=piece.path, stamp=piece.stamp, id=upload_id, follows_sent_files=folder.name in draft.mounted
+                path=piece.path,
+                stamp=piece.stamp,
+                id=upload_id,
+                follows_sent_files=folder.name in draft.mounted,
+                is_partial=(self._follows_checkout and path not in asked) or None,
             )
-            for piece in pieces.values()
+            for path, piece in pieces.items()
         ]
-        if replaces:
+        emptied = [path for path in pieces if path in asked or not self._follows_checkout]
+        if replaces and emptied:
             draft.findings.notes.append(
-                f"All that the cluster has at {names(self._offers[0].mount.target, pieces)} is set aside, and "
+                f"All that the cluster has at {names(self._offers[0].mount.target, emptied)} is set aside, and "
                 "'swarm-cli volume backup --removed VOLUME FILE' gets it back."
             )
 
     def _name_as_not_applied(self, pieces: list[Checkout.LeftOut]) -> None:
-        arrived = {(upload.path, upload.stamp) for upload in self._uploaded.values()}
-        changed = [piece for piece in pieces if (piece.path, piece.stamp) not in arrived]
+        changed = [] if self._listed.belongs_to_cluster else list(filter(self._has_changed, pieces))
         self._warn_of(changed)
         for place in self._places:
             paths = (shown_path(place.target, os.fsdecode(piece.path)) for piece in changed)
@@ -184,12 +204,13 @@ class _LargeFolder:
             return False
         if self._is_one_piece() and not self._is_writable:
             return True
+        uses_node_path = self._is_on_a_node and not self._follows_checkout  # no deploy would bring changes there
         earlier = ((draft.latest.get(place.service), place.target) for place in self._places)
         if self._deployed is not None or any(old and copies_at(old, target) for old, target in earlier):
-            return self._is_one_piece() and self._is_on_a_node
+            return self._is_one_piece() and uses_node_path and not self._listed.belongs_to_cluster
         services = {wanted.service for wanted in self._offers}
         is_global = any(is_on_every_node(spec) for spec in request.services if spec.annotations.name in services)
-        return self._is_on_a_node or is_global
+        return uses_node_path or is_global
 
     def _is_one_piece(self) -> bool:
         """Say whether nothing shows that the files which fit are of any use without the others."""
@@ -229,11 +250,13 @@ class _LargeFolder:
 
     def _warn_of(self, items: Iterable[Checkout.LeftOut]) -> None:
         root, target = self._folder.node_path, self._offers[0].mount.target
-        for item in items:
+        findings = self._draft.findings
+        for item in () if self._listed.belongs_to_cluster else items:
             if (path := os.fsdecode(item.path)) != GIT_FOLDER:
-                how = HOW_TO_UPLOAD if self._is_writable else _WITHOUT_UPLOAD
-                remedy = f" If you want yours, {how}." if item.is_data else ""
-                self._draft.findings.warnings.append(
+                how = f"{HOW_TO_UPLOAD}. {HOW_TO_SETTLE}" if self._is_writable else f"{_WITHOUT_UPLOAD}."
+                remedy = f" If you want yours, {how}" if item.is_data else ""
+                warn = findings.hold_back if item.is_data else findings.warnings.append
+                warn(
                     f"{shown_path(root, path)} {item.reason}, so {shown_path(target, path)} stays as the cluster has "
                     f"it, without any change of yours.{remedy}"
                 )

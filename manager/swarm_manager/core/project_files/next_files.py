@@ -1,5 +1,6 @@
 """Makes the next release of a folder from the deployed one and a checkout."""
 
+import os
 import posixpath
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
@@ -19,6 +20,7 @@ from swarm_api.spec._sent_files import (
     is_of_git,
     is_within,
     next_mode,
+    stamp_of,
 )
 from swarm_api.spec.project_folders import is_cache
 from swarm_api.types_pb2 import Checkout, GitState
@@ -37,6 +39,7 @@ class Terms:
     is_written: bool = False  #: a node has its volume, and decides about conflicts
     was_down: bool = False
     overwrite: Collection[str] = ()
+    large_paths: Collection[str] = ()  #: where the checkout has data that only an upload can bring
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +60,32 @@ def next_files(deployed: SentFiles | None, sent: SentFiles, terms: Terms) -> Nex
     """Decide for all paths. Neither argument is changed."""
     if deployed is None or deployed.entries[""].is_folder != sent.entries[""].is_folder:
         return NextFiles(sent)
+    if sent.belongs_to_cluster:
+        return _unchanged_files(deployed, sent, terms)
     return _Successor(deployed, _with_known_facts(deployed, sent), terms).decide()
+
+
+def _unchanged_files(deployed: SentFiles, sent: SentFiles, terms: Terms) -> NextFiles:
+    """Return the deployed release for `x-files: cluster`, with the checkout's files only at the paths to overwrite.
+
+    It keeps the facts of its own checkout. So a node decides as it did before, and what was held back stays so.
+    """
+    asked = set(terms.overwrite) - {ALL_NAMED}
+    entries = {path: entry for path, entry in deployed.entries.items() if not (path and is_within(path, asked))}
+    for path in (path for path in sent.entries if is_within(path, asked)):
+        lacking = (folder for folder in parents_of(path) if not entries.get(folder, Entry()).is_folder)
+        entries |= {taken: sent.entries[taken] for taken in (path, *lacking)}
+    facts = copy_of(deployed.facts if terms.is_writable else sent.facts)
+    facts.files = Checkout.FILES_CLUSTER
+    facts.predecessor = sent.facts.predecessor
+    if sent.uploads:
+        earlier = [upload for path, upload in deployed.uploads.items() if not is_within(path, sent.uploads)]
+        facts.ClearField("uploads")
+        facts.uploads.extend([*sent.facts.uploads, *earlier])
+        facts.left_out.extend(item for item in sent.facts.left_out if item not in facts.left_out)
+    release = SentFiles(entries, facts)
+    kept = [path for path in release.files if path not in sent.entries]
+    return NextFiles(release, is_new=bool(asked) or not deployed.belongs_to_cluster, kept=kept)
 
 
 def _with_known_facts(deployed: SentFiles, sent: SentFiles) -> SentFiles:
@@ -103,9 +131,10 @@ class _Successor:
             self._settle(path, keeps_owner=path in with_chosen_owners)
         differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
         removed = self._files_among(path for path in differing if path not in entries)
+        gone_uploads = self._gone_uploads()
         return NextFiles(
-            SentFiles(entries, self._with_earlier_uploads()),
-            is_new=bool(differing or self._new_uploads),
+            SentFiles(entries, self._with_earlier_uploads(gone_uploads)),
+            is_new=bool(differing or self._new_uploads or gone_uploads or self._has_other_key()),
             changed=self._files_among(path for path in differing if path in entries),
             replaced_ignored=self._files_among(filter(self._replaces_ignored, differing)),
             removed=removed,
@@ -114,9 +143,27 @@ class _Successor:
             not_applied=self._files_among(held),
         )
 
-    def _with_earlier_uploads(self) -> Checkout:
+    def _has_other_key(self) -> bool:
+        """Say whether `x-files` has changed. Read-only copies need to know only whether they may change."""
+        if self._terms.is_writable:
+            return self._deployed.facts.files != self._sent.facts.files
+        return self._deployed.belongs_to_cluster
+
+    def _gone_uploads(self) -> dict[str, Checkout.Upload]:
+        """Return an empty upload for each one whose files the checkout has deleted, or can now send."""
+        sent = self._sent
+        if not sent.follows_checkout or sent.facts.is_edit:
+            return {}
+        unsent = {os.fsdecode(item.path) for item in sent.facts.left_out if not item.is_data}
+        return {
+            path: Checkout.Upload(path=upload.path, id=stamp_of([(upload.id, upload.stamp, path)]), is_partial=True)
+            for path, upload in self._deployed.uploads.items()
+            if upload.stamp and path not in self._terms.large_paths and not is_within(path, {*unsent, *sent.uploads})
+        }
+
+    def _with_earlier_uploads(self, gone: dict[str, Checkout.Upload]) -> Checkout:
         checkout = copy_of(self._sent.facts)
-        earlier = self._deployed.uploads
+        earlier = self._deployed.uploads | gone
         checkout.uploads.extend(earlier[path] for path in earlier if not is_within(path, self._new_uploads))
         return checkout
 
@@ -128,11 +175,11 @@ class _Successor:
         if path in sent.entries or self._is_of_repository(path) or is_within(path, self._new_uploads):
             return False
         state = self._state(path)
-        if sent.facts.is_edit or (state != TRACKED and is_within(path, sent.left_out)):
+        if sent.is_out_of_sight(path, state):
             return True
         if is_within(path, terms.overwrite) or (sent.facts.is_sole and not terms.is_writable):
             return False
-        has_gone_whole = not sent.files and (terms.is_written or terms.was_down)
+        has_gone_whole = not (sent.files or sent.follows_checkout) and (terms.is_written or terms.was_down)
         return sent.says_nothing_of(path, state) or (state == UNTRACKED and has_gone_whole)
 
     def _take_old(self, path: str) -> None:
@@ -164,7 +211,7 @@ class _Successor:
 
     def _held_by_databases(self) -> list[str]:
         terms, old, entries = self._terms, self._old, self._entries
-        if terms.is_written or not terms.is_writable or ALL_NAMED in terms.overwrite:
+        if terms.is_written or not terms.is_writable or ALL_NAMED in terms.overwrite or self._sent.follows_checkout:
             return []
         databases = [path for path in old if is_database(old[path]) and self._state(path) == IGNORED]
         if not databases:
@@ -245,7 +292,7 @@ class _Successor:
 
     def _is_only_here(self, path: str) -> bool:
         state = self._state(path)
-        return state == IGNORED or (state == UNTRACKED and self._terms.is_writable)
+        return state == IGNORED or (state == UNTRACKED and self._terms.is_writable and not self._sent.facts.is_sole)
 
     def _files_among(self, paths: Iterable[str]) -> list[str]:
         return [

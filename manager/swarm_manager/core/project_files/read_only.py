@@ -45,7 +45,9 @@ def _recorded_folders(draft: Draft) -> Iterator[SentFolder]:
     for name, record in ((name, record) for name, record in draft.records.items() if record.copies):
         folder, target = SentFolder(name=name), record.mount.target
         folder.listing.checkout.path = record.path
-        services = (service for service, container in draft.containers.items() if _copies_of(container, folder, target))
+        services = (
+            service for service, container in draft.containers.items() if copies_of_folder(container, folder, target)
+        )
         folder.places.extend(Place(service=service, target=target) for service in services)
         yield folder
 
@@ -60,13 +62,13 @@ def _recorded_copies(draft: Draft, folder: SentFolder, target: str) -> list[Conf
 def _record(draft: Draft, folder: SentFolder, place: Place, files: SentFiles) -> None:
     had_record = bool(_recorded_copies(draft, folder, place.target))
     ignored = {path for path in files.files if files.entries[path].git == IGNORED and not is_of_git(path)}
-    if not ignored:
+    if not (ignored or files.belongs_to_cluster):
         if had_record:
             draft.new_records.setdefault(folder.name, None)
         return
     record = draft.new_records[folder.name] = KeptFolder(path=folder.listing.checkout.path)
     record.mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, source=folder.name, target=place.target))
-    for file in _copies_of(draft.containers[place.service], folder, place.target):
+    for file in copies_of_folder(draft.containers[place.service], folder, place.target):
         if file.archive_part or inner_path(file.target.name, place.target) in ignored:
             record.copies.append(file)
             record.parts.append(file.config_name)
@@ -79,17 +81,17 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     mount = mount_at(container, target)
     if place.is_nested or (mount is not None and mount.source != folder.name):
         return
-    old = _copies_of(_serving_container(draft, place.service), folder, target)
+    old = copies_of_folder(_serving_container(draft, place.service), folder, target)
     if not old:
         old = _recorded_copies(draft, folder, target)
-    new = _copies_of(container, folder, target)
+    new = copies_of_folder(container, folder, target)
     release = _next_copies(draft, folder, place, old, new)
     if release is None:
         return
     if mount is not None:  # the empty volume for a missing folder
         container.mounts.remove(mount)
         _drop_owner(draft, place)
-    if _is_archive(new) or (release.kept and _is_archive(old)):
+    if _is_archive(new) or (release.kept and _is_archive(old)) or release.files.belongs_to_cluster:
         is_deployed = _is_archive(old) and not release.is_new
         parts = [part.config_name for part in old] if is_deployed else draft.store(release.files, target)
         for file in new:
@@ -134,6 +136,8 @@ def _next_copies(
     is_sole = draft.is_sole_checkout(folder.name) and bool(new or draft.view.named(SERVICE, place.service))
     sent = with_listing(files, folder.listing, is_sole=is_sole, has_links=False)
     terms = Terms(is_writable=False, overwrite=draft.take_overwrites([target]))
+    if sent.belongs_to_cluster:
+        return next_files(deployed, sent, terms)
     if new or sent.entries[""].is_folder:
         release = next_files(deployed, sent, terms)
         return release if new or release.kept else None
@@ -142,7 +146,7 @@ def _next_copies(
     return NextFiles(sent, is_new=False, kept=[""]) if is_kept else None
 
 
-def _copies_of(container: ContainerSpec, folder: SentFolder, target: str) -> list[ConfigReference]:
+def copies_of_folder(container: ContainerSpec, folder: SentFolder, target: str) -> list[ConfigReference]:
     """Leave out the single files that other mounts put there. A config's name tells the path that it comes from."""
     source = os.fsdecode(folder.listing.checkout.path)
 

@@ -36,20 +36,40 @@ def replaced_ignored(target: str, paths: Iterable[str]) -> str:
     )
 
 
+def removed_ignored(target: str, paths: Iterable[str], volume: str) -> str:
+    """Return the sentence for files of a written folder that git cannot bring back."""
+    return f"This checkout lacks the ignored {names(target, paths)}, so the deploy removes them. {_way_back(volume)}"
+
+
+def replaced_writes(target: str, paths: Iterable[str], volume: str) -> str:
+    """Return the sentence for files that both sides have changed, in a folder that follows the checkout."""
+    return (
+        f"Containers have changed {names(target, paths)}, and 'x-files: checkout' replaces or removes them. "
+        f"{_way_back(volume)}"
+    )
+
+
+def _way_back(volume: str) -> str:
+    return f"They are set aside, and 'swarm-cli volume backup --removed {volume} FILE' gets the last three sets back."
+
+
 def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_written: bool) -> None:
     """Name the files that a release changes. What it removes from a written folder is for the node to say."""
+    if release.files.belongs_to_cluster:
+        return
     if release.changed:
         findings.reminders.append(f"Files that are new or changed: {names(target, release.changed)}.")
     if release.removed and not is_written:
         findings.reminders.append(f"Files that are removed: {names(target, release.removed)}.")
-    if release.removed_untracked and not (is_written or release.files.facts.is_sole):
+    may_surprise = release.files.follows_checkout or not release.files.facts.is_sole
+    if release.removed_untracked and may_surprise and not is_written:
         findings.warnings.append(
             f"This checkout lacks {names(target, release.removed_untracked)}, so the deploy removes them. If they are "
-            "the data of another checkout, 'swarm-cli rollback' brings them back."
+            "still needed, 'swarm-cli rollback' brings them back."
         )
     if release.replaced_ignored and not (is_written or release.files.facts.is_sole):
         findings.warnings.append(replaced_ignored(target, release.replaced_ignored))
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
         findings.notes.append(kept(target, lacking))
     if release.not_applied:
-        findings.warnings.append(not_applied(shown_path(target, path) for path in release.not_applied))
+        findings.hold_back(not_applied(shown_path(target, path) for path in release.not_applied))

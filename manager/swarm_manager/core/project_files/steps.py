@@ -12,6 +12,11 @@ from swarm_api.spec._sent_files import ALL_NAMED
 from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.project_files.declared_folders import (
+    check_declared_folders,
+    keep_declared_volumes,
+    share_cluster_folders,
+)
 from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.earlier_clients import keep_features_of_0_5
 from swarm_manager.core.project_files.large_folders import decide_large_folders
@@ -24,13 +29,16 @@ M = TypeVar("M", bound=Message)
 def release_files(draft: Draft, survey: Survey) -> None:
     """Complete the draft. Raises FolderError."""
     request = draft.request
+    check_declared_folders(draft)
     if not knows_checkouts(draft.view):
         return
     if request.is_before_0_5:
         keep_features_of_0_5(draft)
     decide_large_folders(draft, survey)
+    keep_declared_volumes(draft)
     writable = release_writable_folders(draft)
     release_read_only_folders(draft, writable)
+    share_cluster_folders(draft)
     if unused := sorted(draft.unused_paths - {ALL_NAMED}):
         raise FolderError(
             f"{unused[0]} cannot be overwritten, because this deploy sends no files there; name a path that a "

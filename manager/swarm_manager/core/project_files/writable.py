@@ -9,6 +9,7 @@ from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles, is_within
 from swarm_api.spec.archives import archives_of, references_to
 from swarm_api.spec.project_folders import folder_of_mount, path_digest
 from swarm_api.text._file_names import shown_path
+from swarm_api.types_pb2 import Checkout
 
 from swarm_manager.core.data.project_folders import has_volume, volume_mounts
 from swarm_manager.core.data.unapplied_files import files_not_applied
@@ -18,6 +19,7 @@ from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
 from swarm_manager.core.project_files.stored_files import empty_checkout, empty_folder, read_files, with_listing
+from swarm_manager.core.project_files.uploads import unclaimed_upload
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, is_live
 
@@ -79,6 +81,7 @@ class _Folder:
         self._uploads = draft.new_uploads.get(self._name, [])
         self._is_written = has_volume(draft.view, self._name) or bool(self._uploads)
         self._is_sole = draft.is_sole_checkout(self._name)
+        self._belongs_to_cluster = described.listing.checkout.files == Checkout.FILES_CLUSTER
 
     def decide(self) -> list[FolderMount]:
         if not any(wanted.files for wanted in self._asked):
@@ -88,9 +91,25 @@ class _Folder:
             return self._asked
         mounts = self._asked + self._inner_mounts(self._asked)
         terms = self._terms(mounts)
+        if self._has_begun_without_release() and not terms.overwrite:
+            return self._without_files()
         self._give(mounts, self._next_files(files, terms), terms)
         self._tell_of_owner(files, mounts[0].mount.target, terms)
         return mounts
+
+    def _has_begun_without_release(self) -> bool:
+        """Say whether a folder of the cluster's has its volume and no deployed files: it began empty, or was down."""
+        view = self._draft.view
+        is_in_use = has_volume(view, self._name) and unclaimed_upload(view, self._name) is None
+        return self._belongs_to_cluster and is_in_use and self._draft.deployed_files(self._name) is None
+
+    def _without_files(self) -> list[FolderMount]:
+        """Return the mounts as a checkout that lacks the folder gets them, so that both give the same spec."""
+        mounts = list(map(copy_of, self._asked))
+        for wanted in mounts:
+            del wanted.files[:]
+            wanted.mount.volume_no_copy = bool(wanted.outer_folder)
+        return mounts + self._inner_mounts(mounts)
 
     def _decide_empty(self) -> list[FolderMount]:
         draft = self._draft
@@ -114,7 +133,8 @@ class _Folder:
         top = release.files.entries[""]
         if top.is_folder:
             return bool(release.kept)
-        return "" not in terms.overwrite and (terms.was_down or release.files.state_of_missing("", top.git) == IGNORED)
+        is_ignored = release.files.state_of_missing("", top.git) == IGNORED
+        return "" not in terms.overwrite and (terms.was_down or is_ignored or self._belongs_to_cluster)
 
     def _mounts_of_empty_volume(self) -> list[FolderMount]:
         draft, mounts = self._draft, []
@@ -148,9 +168,16 @@ class _Folder:
 
     def _terms(self, mounts: list[FolderMount]) -> Terms:
         overwrite = self._draft.take_overwrites(wanted.mount.target for wanted in mounts)
+        if self._belongs_to_cluster:  # nothing is ever named as not applied
+            overwrite = [path for path in overwrite if path != ALL_NAMED]
         if overwrite and self._is_written:
             self._refuse_absent_fellows()
-        return Terms(is_written=self._is_written, was_down=self._name not in self._draft.mounted, overwrite=overwrite)
+        return Terms(
+            is_written=self._is_written,
+            was_down=self._name not in self._draft.mounted,
+            overwrite=overwrite,
+            large_paths=self._draft.large_paths.get(self._name, ()),
+        )
 
     def _refuse_absent_fellows(self) -> None:
         """A service that is not restarted would go on writing to the file that is set aside."""
@@ -172,8 +199,11 @@ class _Folder:
         if self._is_written:
             before = self._draft.deployed.get(self._name) or self._draft.mounted.get(self._name)
             sent.facts.predecessor = path_digest(" ".join(before.parts) if before else str(self._draft.view.index))
-        release = next_files(self._draft.deployed_files(self._name), sent, terms)
-        if self._is_written and release.kept and not fits(release.files.archive()):
+        deployed = self._draft.deployed_files(self._name)
+        if self._has_begun_without_release():  # so that only the paths to overwrite arrive, and nothing is deleted
+            deployed = SentFiles({"": sent.entries[""]}, Checkout(path=sent.facts.path, is_edit=True))
+        release = next_files(deployed, sent, terms)
+        if self._is_written and release.kept and not (self._belongs_to_cluster or fits(release.files.archive())):
             return replace(
                 release, files=SentFiles(sent.entries, release.files.checkout)
             )  # the volume has the others, and keeps them
@@ -208,7 +238,7 @@ class _Folder:
         """Say whether the user has deleted a file that tasks name as not applied. Only a release ends that."""
         view = self._draft.view
         stack = view.named(STACK, self._draft.request.name)
-        if stack is None or stack.folder != self._draft.request.folder:
+        if stack is None or stack.folder != self._draft.request.folder or self._belongs_to_cluster:
             return False
         gone = [path for path in release.kept if not deployed.entries[path].is_kept]
         for wanted in mounts if gone else ():
@@ -223,7 +253,7 @@ class _Folder:
         deployed = self._draft.deployed_files(self._name)
         if deployed is None or not self._is_sole or terms.was_down or not terms.is_written:
             return
-        if sent.entries[""].uid != deployed.entries[""].uid:
+        if sent.entries[""].uid != deployed.entries[""].uid and not self._belongs_to_cluster:
             self._draft.findings.warnings.append(
                 f"The files at {target} keep their owners; to change those, run chown in a container."
             )

@@ -25,7 +25,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.pinning import pins_from_start
-from swarm_manager.core.data.project_folders import begins_with_database, nodes_of_fellow_writers
+from swarm_manager.core.data.project_folders import begins_written, nodes_of_fellow_writers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
@@ -130,7 +130,7 @@ class _Placer:
             if pinned or free:
                 self.place_group([*pinned, *free])
             return
-        if len(free) > 1 and begins_with_database(first):
+        if len(free) > 1 and begins_written(first):
             for task in (*pinned, *free):  # each follows those before it
                 self.place_group([task])
             return

@@ -85,6 +85,7 @@ def test_the_schema_offers_the_words_that_the_reader_takes() -> None:
         "database": list(DATABASES),
         "consistency": choices(BackupPolicy.Consistency),
         "concurrency": choices(CronSchedule.Concurrency),
+        "x-files": ["checkout", "cluster"],
         "x-local": choices(PortConfig.Local),
         "x-on-disconnect": choices(TaskSpec.OnDisconnect),
         "x-session-affinity": choices(EndpointSpec.SessionAffinity),

@@ -94,6 +94,8 @@ def add_file_warnings(report: ServiceProgress, census: Census) -> None:
     report.folder_warnings.extend(folder_warnings(census.view, census.wanted))
     if report.unsent_files:
         report.folder_warnings.append(not_applied(report.unsent_files))
+    if report.unsent_files or census.service.large_files.not_applied:
+        report.lacks_files = True
 
 
 def _has_time_to_listen(census: Census) -> bool:

@@ -1,0 +1,82 @@
+"""The steps of a deploy that only folders with `x-files` have. Their releases are made in `next_files.py`."""
+
+import os
+
+from swarm_api.control_pb2 import SentFolder
+from swarm_api.features import NEW_FEATURES, feature_refusal
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._sent_files import SentFiles
+from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.text._file_names import shown_path
+from swarm_api.types_pb2 import Checkout
+
+from swarm_manager.core.data.copies import folder_copies_by_age
+from swarm_manager.core.data.project_folders import has_volume
+from swarm_manager.core.mounts.container_folders import FolderError
+from swarm_manager.core.project_files.draft import Draft
+from swarm_manager.core.project_files.earlier_clients import pack_copies
+from swarm_manager.core.project_files.read_only import copies_of_folder
+from swarm_manager.core.project_files.stored_files import copies_at
+
+
+def check_declared_folders(draft: Draft) -> None:
+    """Raise FolderError if the cluster cannot honour a key, or a checkout lacks a folder that is its own."""
+    version = cluster_version(draft.view.cluster)
+    for folder in (folder for folder in draft.request.sent_folders if folder.listing.checkout.files):
+        if version < Release(0, 7):  # the manager has loaded the file, so no client has refused it
+            raise FolderError(feature_refusal(NEW_FEATURES["Checkout.files"], version))
+        listed = SentFiles.of(folder.listing)
+        if listed.follows_checkout and draft.places_of(folder) and not listed.facts.is_edit:
+            _require_files(draft, folder, listed)
+
+
+def _require_files(draft: Draft, folder: SentFolder, listed: SentFiles) -> None:
+    targets = [place.target for place in draft.places_of(folder)]
+    path = shown_path("", os.fsdecode(listed.facts.path))
+    if not listed.entries:
+        raise FolderError(
+            f"This checkout lacks {path}, whose mount has 'x-files: checkout', so nothing was changed; build it, or "
+            "deploy from a checkout that has it."
+        )
+    is_empty = not listed.files and not any(item.is_data for item in listed.facts.left_out)
+    if is_empty and _has_deployed_files(draft, folder) and "" not in draft.take_overwrites(targets):
+        raise FolderError(
+            f"In this checkout {path} is empty, and its mount has 'x-files: checkout', so nothing was changed; build "
+            f"it, or remove all deployed files with --overwrite-files={targets[0]}."
+        )
+
+
+def _has_deployed_files(draft: Draft, folder: SentFolder) -> bool:
+    if (deployed := draft.deployed_files(folder.name)) is not None:
+        return bool(deployed.files) or any(upload.stamp for upload in deployed.facts.uploads)
+    if folder.name in draft.records or folder_copies_by_age(draft.view, folder.name, unclaimed=True):
+        return True
+    return any(copies_at(draft.latest.get(place.service, ContainerSpec()), place.target) for place in folder.places)
+
+
+def keep_declared_volumes(draft: Draft) -> None:
+    """Let a folder keep its volume although it is only read, and has become small enough for read-only copies."""
+    asked = {(wanted.service, wanted.mount.target) for wanted in draft.request.folder_mounts}
+    for folder in draft.request.sent_folders:
+        if not (folder.listing.checkout.files and has_volume(draft.view, folder.name)):
+            continue
+        for place in draft.places_of(folder):
+            if place.is_nested or place.takes_any_node or (place.service, place.target) in asked:
+                continue
+            wanted = draft.folder_mount(folder.name, place, read_only=True)
+            pack_copies(draft, wanted, copies_of_folder(draft.containers[place.service], folder, place.target))
+            if wanted.files:
+                draft.request.folder_mounts.append(wanted)
+
+
+def share_cluster_folders(draft: Draft) -> None:
+    """Mark all mounts of the folders with `x-files: cluster`, so that their replicas begin on one copy."""
+    request = draft.request
+    names = {folder.name for folder in request.sent_folders if folder.listing.checkout.files == Checkout.FILES_CLUSTER}
+    mounts = [mount for container in draft.containers.values() for mount in container.mounts]
+    mounts += (wanted.mount for wanted in request.folder_mounts)
+    mounts += (nested.mount for nested in request.nested_mounts)
+    for mount in mounts:
+        if folder_of_mount(mount) in names:
+            mount.is_shared = True

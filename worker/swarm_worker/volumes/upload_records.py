@@ -1,0 +1,119 @@
+"""Remembers which files of a volume have come by uploads, so that `x-files: checkout` replaces only those.
+
+A record has the size and time of each such file, as it came. There is one for each state of the volume's uploads, so
+the right one is found after a rollback too. Without a record, as for an upload of 0.6, no file is removed.
+"""
+
+import json
+import os
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from stat import S_ISDIR
+
+from swarm_api.files._presence import is_there
+from swarm_api.files.atomic_file import write_private
+from swarm_api.spec._ignore_rules import parents_of
+from swarm_api.spec._sent_files import JOURNAL_ENDINGS, SQLITE, database_of
+
+from swarm_worker.core.sent_files import Record
+from swarm_worker.volumes.folder_files import FolderFiles, read_regular
+from swarm_worker.volumes.removed_files import KEPT_REMOVALS, RECORD_PREFIX, removed_files_of
+from swarm_worker.volumes.sent_list import SentList, key_of
+
+Stamps = dict[str, str]  #: by path
+Ids = dict[str, list[str]]  #: as `SentList.uploads`
+_MAX_RECORD_BYTES = 2**30
+
+
+def stamps_of(files: FolderFiles, tops: Iterable[str]) -> Stamps:
+    """Return the size and time of the files at and below these paths."""
+    found = ((path, files.status(path)) for top in tops for path in (top, *files.files_below(top)))
+    return {path: _stamp(status) for path, status in found if status and not S_ISDIR(status.st_mode)}
+
+
+def _stamp(status: os.stat_result) -> str:
+    return f"{status.st_size} {status.st_mtime_ns}"
+
+
+def _file_of(folder: Path, uploads: Ids) -> Path:
+    return removed_files_of(folder) / f"{RECORD_PREFIX}{key_of(json.dumps(uploads, sort_keys=True))}"
+
+
+def read_record(folder: Path, uploads: Ids) -> Stamps | None:
+    """Return the files that these uploads have brought; None if that is not known."""
+    with suppress(FileNotFoundError, ValueError, AttributeError):
+        stored = json.loads(read_regular(str(_file_of(folder, uploads)), None, _MAX_RECORD_BYTES) or b"")
+        return {str(path): str(stamp) for path, stamp in stored.items()}
+    return None
+
+
+def write_record(folder: Path, uploads: Ids, stamps: Stamps) -> None:
+    """Store a record, and delete those to which no rollback can return. Raises OSError."""
+    home = removed_files_of(folder)
+    home.mkdir(mode=0o700, exist_ok=True)
+    for old in sorted(home.glob(f"{RECORD_PREFIX}*"), key=lambda file: file.lstat().st_mtime_ns)[:-KEPT_REMOVALS]:
+        old.unlink()
+    write_private(_file_of(folder, uploads), json.dumps(stamps).encode())
+
+
+def has_record(folder: Path) -> bool:
+    """Say whether any upload of the volume was recorded, or has replaced files."""
+    return is_there(removed_files_of(folder))
+
+
+@dataclass(slots=True)
+class Sorting:
+    """What becomes of a volume's files when an upload replaces only those of the checkout."""
+
+    staying: list[str] = field(default_factory=list)
+    removed: list[str] = field(default_factory=list)  #: the upload lacks them
+    replaced_writes: list[str] = field(default_factory=list)  #: a container has changed them
+    databases: list[str] = field(default_factory=list)  #: they stay, although the upload has changed them
+
+
+def sort_files(volume: FolderFiles, present: Stamps, known: Stamps, new: Stamps, listed: SentList) -> Sorting:
+    """Decide for the `present` files, given those that the earlier uploads have brought and those of the new one."""
+
+    def sent_digest(path: str) -> str:
+        return listed.files.get(key_of(path), Record()).digest
+
+    def is_as_it_came(path: str) -> bool:
+        if present[path] in (known.get(path), new.get(path)):
+            return True
+        return bool(sent_digest(path)) and sent_digest(path) == volume.digest(path)
+
+    written = {path for path in present if not is_as_it_came(path)}
+    live, unused_journals = _databases_among(volume, written, present)
+    new_folders = {folder for path in new for folder in parents_of(path)}
+    sorting = Sorting(staying=sorted(live), databases=sorted(path for path in live if new.get(path) != known.get(path)))
+    for path in sorted(present.keys() - live - unused_journals):
+        is_of_checkout = path in known or path in new or path in new_folders or bool(sent_digest(path))
+        if path not in written:
+            sorting.removed += [] if path in new else [path]
+        elif not is_of_checkout or (path in new and new[path] == known.get(path)):
+            sorting.staying.append(path)
+        else:
+            sorting.replaced_writes.append(path)
+    # A file of the upload cannot take the place of a folder that stays.
+    sorting.staying += {folder for path in sorting.staying for folder in parents_of(path) if folder in new}
+    return sorting
+
+
+def _databases_among(
+    volume: FolderFiles, written: Collection[str], present: Mapping[str, str]
+) -> tuple[set[str], set[str]]:
+    """Return all files of the SQLite databases that have a container's rows, and the journals of readers."""
+    is_database = cache(lambda path: volume.digest(path).startswith(SQLITE))
+    live: set[str] = set()
+    of_readers: set[str] = set()
+    for path in written:
+        if (database := database_of(path, is_database)) is None:
+            continue
+        if path == f"{database}-shm" or present[path].startswith("0 "):
+            of_readers.add(path)
+        else:
+            live.update(database + ending for ending in ("", *JOURNAL_ENDINGS))
+    return live, of_readers - live
