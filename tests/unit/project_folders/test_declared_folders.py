@@ -13,6 +13,7 @@ from tests.unit.project_folders.world import (
     DATABASE,
     LARGE,
     bind,
+    files_in,
     is_unchanged,
     make_large,
     problems,
@@ -157,6 +158,20 @@ def test_a_failed_release_gives_back_what_it_has_set_aside(world):
     world.write({"index": "program"})
     world.up(laptop.edit({"site/index": BROKEN, "site/old": None}))
     assert world.files() == {"index": "program", "old": "a"}
+
+
+def test_neither_failed_releases_nor_the_files_of_git_push_a_set_out(world):
+    laptop = world.checkout("laptop", {"index": "v1", ".git/note0": "a"}, [], bind(".", "/app", "checkout"))
+    world.up(laptop)
+    world.write({"index": "first of the program"})
+    world.up(laptop.edit({"index": "v2"}))
+    for number in range(3):
+        world.up(laptop.edit({"page": str(number), f".git/note{number}": None, f".git/note{number + 1}": "a"}))
+    world.write({"index": "second of the program"})
+    for number in range(3):
+        world.up(laptop.edit({"index": BROKEN, "page": f"try {number}"}))
+    assert world.files()["index"] == "second of the program"
+    assert "first of the program" in files_in(world.folder().with_name("removed")).values()
 
 
 def test_a_rollback_warns_of_what_it_replaces(world):

@@ -291,7 +291,7 @@ class _Merger:
         """Apply what both sides have changed, and set aside what git cannot bring back. Return containers' changes."""
         replaced = []
         for path in list(self._fates):  # folders come before their files
-            is_removed = self._fates[path] is Fate.APPLY and path not in self._digests
+            is_removed = self._fates[path] is Fate.APPLY and path not in self._digests and not is_of_git(path)
             if is_removed and self._git_state(path) == IGNORED and self._present(path) != FOLDER:
                 self._fates[path] = Fate.OVERWRITE
             if self._fates[path] not in _NOT_APPLIED or self._must_stay(path):

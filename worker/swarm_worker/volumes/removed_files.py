@@ -72,4 +72,6 @@ def undo_overwrite(folder: Path, listed: SentList, before: Mapping[str, Record])
             volume.move_to(removed, path)
     for path in set_aside:
         FolderFiles(place).move_to(volume, path)
+    if place.name.startswith(REPLACED):  # it is empty, and must not count among the sets that are kept
+        shutil.rmtree(place)
     listed.files |= overwrite.files
