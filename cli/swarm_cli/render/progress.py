@@ -136,7 +136,7 @@ def redrawable(table: Table, terminal_width: int) -> "Constrain":
 def _last_word(service: Convergence) -> str:
     if service.since_start:
         return "has failed since its start"
-    if service.lacks_files and not service.since_start:
+    if service.lacks_files:
         return _LACKS_FILES
     return "started" if service.has_only_started else "done"
 

@@ -290,7 +290,7 @@ def test_a_mount_that_takes_any_node_gives_up_its_volume(world):
 @pytest.mark.parametrize("first", [{}, {".gitkeep": ""}, {"rows": "seed"}], ids=["missing", "empty", "with files"])
 def test_replicas_share_a_folder_that_no_later_deploy_changes(world, first):
     laptop = site(world, "laptop", first, "cluster", scale=3)
-    world.up(laptop)
+    assert not world.up(laptop).warnings
     world.write({"upload": "photo"})
     response = world.up(laptop.edit({"site/rows": "local", "site/new": "a"}), overwrite_files="*")
     assert is_unchanged(response)

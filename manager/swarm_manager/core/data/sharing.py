@@ -71,6 +71,12 @@ def begins_shared(view: View, volume: str) -> bool:
     return cluster_version(view.cluster) >= Release(0, 7) and len(first_users(view, volume)) > 1
 
 
+def is_declared_shared(view: View, volume: str) -> bool:
+    """Say whether the volume stands for a folder with `x-files: cluster`, which even one service's replicas share."""
+    mounts = (mount for user in users_of(view, volume) for mount in user.spec.task.container.mounts)
+    return any(mount.is_shared and mount.source == volume for mount in mounts)
+
+
 def makers(view: View, volume: str) -> list[Service]:
     """Return the services that are to be placed first, so that the others find all copies of the volume."""
     first = first_users(view, volume)

@@ -17,6 +17,7 @@ from swarm_manager.core.data.overlap import written_data
 from swarm_manager.core.data.sharing import (
     any_task,
     first_users,
+    is_declared_shared,
     is_kept_apart,
     is_kept_together,
     new_volumes,
@@ -70,7 +71,8 @@ def _may_spread(view: View, service: Service) -> bool:
 
 def _gets_several_copies(view: View, volume: str) -> bool:
     first = first_users(view, volume)
-    return any(_may_spread(view, user) for user in first if len(first) == 1 or is_kept_apart(user))
+    is_of_one_service = len(first) == 1 and not is_declared_shared(view, volume)
+    return any(_may_spread(view, user) for user in first if is_of_one_service or is_kept_apart(user))
 
 
 def _is_written(view: View, volume: str) -> bool:
