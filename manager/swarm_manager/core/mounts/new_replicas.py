@@ -91,7 +91,8 @@ def _about_volume(view: View, service: Service, mount: Mount, replicas_before: i
         return
     taken = {copy.node_id for volume in volumes for copy in volume.data}
     never_shares = ".Task.Slot" in mount.source or spec.task.placement.max_replicas == 1
-    if never_shares or _open_nodes(view, service) - taken:
+    has_free_node = bool(_open_nodes(view, service) - taken) and not is_kept_together(service)
+    if never_shares or has_free_node:
         yield f"A new replica of {name} gets an empty volume {mount.source} of its own. {_NOT_COPIED}"
     elif not mount.read_only:
         yield (

@@ -189,6 +189,17 @@ def test_replicas_whose_copies_were_deleted_join_with_an_affinity():
     assert cluster.nodes_of("web") == [volume.data[0].node_id] * 3
 
 
+def test_a_new_replica_that_an_affinity_brings_to_the_others_is_said_to_share():
+    cluster = Deployed({"web": user(placement=affinity("web"))})
+    service = copy_of(cluster.service("web"))
+    service.spec.replicated.replicas = 2
+    (volume,) = map(copy_of, cluster.snapshot.volumes.values())
+    volume.data[0].state = volume.data[0].STATE_PRESENT
+    cluster.put(volume)
+    (warning,) = new_replica_warnings(cluster.snapshot, service, 1)
+    assert "writes the same files" in warning
+
+
 def test_a_volume_gets_no_mark_until_the_upgrade_is_finalized():
     cluster = Deployed({"web": user(3), "writer": user()}, version="0.6")
     assert not any(volume.HasField("is_shared") for volume in cluster.snapshot.volumes.values())
