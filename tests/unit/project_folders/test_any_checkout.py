@@ -237,7 +237,7 @@ def test_nothing_written_is_lost_and_no_name_changes_an_outcome(seed, tmp_path_f
 
 
 @pytest.mark.parametrize(
-    "seed", [*sampled(range(12), short=2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(12, 100))]
+    "seed", [*sampled(range(4), short=2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(4, 100))]
 )
 def test_nothing_written_is_lost_with_any_value_of_the_key(seed, world):
     StoryWithKey(world, seed).run(steps=16)
