@@ -125,6 +125,15 @@ def test_a_live_database_needs_its_path(world, mine, large):
     assert (world.files().get("db"), world.files().get("db-wal")) == (mine, None)
 
 
+def test_a_file_that_both_sides_have_deleted_comes_back_with_the_checkout(world):
+    laptop = site(world, "laptop", {"page": "v1", "old": "a"}, "checkout")
+    world.up(laptop)
+    world.write({"old": None})
+    world.up(laptop.edit({"site/old": None}))
+    world.up(laptop.edit({"site/old": "a"}))
+    assert world.files() == {"page": "v1", "old": "a"}
+
+
 def test_a_file_does_not_take_the_place_of_a_containers_folder(world):
     laptop = site(world, "laptop", {"page": "v1"}, "checkout")
     world.up(laptop)

@@ -160,9 +160,9 @@ class UploadedFiles:
         return sorted({*named, *(path + ending for path in databases for ending in JOURNAL_ENDINGS)})
 
     def _forget_emptied(self, listed: SentList, sent: SentFiles) -> None:
-        """Let the merge write the files that an empty upload has taken away, and that are now small enough to send."""
-        empty = (path for path, upload in sent.uploads.items() if not upload.stamp)
-        emptied = {path for path in empty if _ids(listed.uploads, path) != _ids(self._uploads(listed), path)}
+        """Let the merge write the files that a partial upload has taken away, because they are now sent."""
+        partial = (path for path, upload in sent.uploads.items() if upload.is_partial)
+        emptied = {path for path in partial if _ids(listed.uploads, path) != _ids(self._uploads(listed), path)}
         for path in sent.entries if emptied else ():
             if is_within(path, emptied) and self._files.status(path) is None:
                 listed.files.pop(key_of(path), None)

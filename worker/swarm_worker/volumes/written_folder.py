@@ -165,7 +165,9 @@ class WrittenFolder:
     def _update_list(self, release: str, records: dict[str, Record]) -> None:
         listed = self._listed
         # A file that neither the release nor the volume has was deleted by a container. No rollback brings it back.
-        unfound = set() if listed.is_loaded else listed.files.keys() - set(map(key_of, self.before))
+        # With `x-files: checkout` the checkout has deleted it too, so its return is a change.
+        is_forgotten = listed.is_loaded or self._sent.follows_checkout
+        unfound = set() if is_forgotten else listed.files.keys() - set(map(key_of, self.before))
         files = {key: listed.files[key]._replace(is_written=listed.files[key].digest != FOLDER) for key in unfound}
         files |= {key_of(path): placed(path, record) for path, record in records.items() if path not in self._failed}
         files |= {key_of(path): self.before[path] for path in self._failed & self.before.keys()}
