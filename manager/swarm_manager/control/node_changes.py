@@ -26,9 +26,9 @@ from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import (
     NodeChanges,
     describe_outage,
-    describe_scratch,
     describe_stranded,
     impact,
+    scratch_warnings,
 )
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.state.snapshot import View
@@ -53,7 +53,7 @@ class NodeChangeRpcs(ServicerBase):
         found, is_visible = impact(view, changes), sees(view)
         refusals = blockers(view, changes, is_visible)
         stranded = [describe_stranded(view, stranded, is_visible) for stranded in found.stranded]
-        stranded += (describe_scratch(view, left, is_visible) for left in found.scratch)
+        stranded += scratch_warnings(view, changes, is_visible)
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),

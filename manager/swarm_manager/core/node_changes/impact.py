@@ -57,25 +57,28 @@ class Impact(NamedTuple):
     outages: list[Outage]
     moving: list[Task]  #: other nodes take them over
     stopping: list[Task]  #: they are global, or among the outages
-    scratch: list[Stranded]  #: its services go on without it
 
 
 def impact(view: View, changes: NodeChanges) -> Impact:
     """Judge changes that are made together."""
+    after = _with_changes(view, changes)
+    evicted = _evicted(view, after, changes)
+    found = Impact(list(_stranded(view, after, changes)), list(_outages(view, after, changes, evicted)), [], [])
+    without_node = {task.id for outage in found.outages for task in outage.tasks}
+    for task in chain.from_iterable(evicted.values()):
+        stops = task.id in without_node or is_on_every_node(view.services[task.service_id].spec)
+        (found.stopping if stops else found.moving).append(task)
+    return found
+
+
+def _with_changes(view: View, changes: NodeChanges) -> Transaction:
     after = Transaction(view)
     for node_id, node in changes.items():
         if node is None:
             after.delete(NODE.number, node_id)
         else:
             after.put(NODE.number, node)
-    evicted = _evicted(view, after, changes)
-    outages = list(_outages(view, after, changes, evicted))
-    found = Impact(list(_stranded(view, after, changes)), outages, [], [], list(_scratch(view, after, changes)))
-    without_node = {task.id for outage in found.outages for task in outage.tasks}
-    for task in chain.from_iterable(evicted.values()):
-        stops = task.id in without_node or is_on_every_node(view.services[task.service_id].spec)
-        (found.stopping if stops else found.moving).append(task)
-    return found
+    return after
 
 
 def cost_of_leaving(view: View, node_id: str) -> list[str]:
@@ -93,13 +96,18 @@ def describe_stranded(view: View, stranded: Stranded, sees: _Sees = lambda _: Tr
     return f"{stays}, out of reach."
 
 
-def describe_scratch(view: View, left: Stranded, sees: _Sees = lambda _: True) -> str:
-    """Word a warning, with the names that its reader may see."""
-    return (
-        f"{_named('folder', left.volume, sees)} counts as scratch, so its files stay behind on "
-        f"{view.name_of_node(left.node_id)}, and its tasks start without them. To keep the tasks with these files, "
-        "give the mount 'x-any-node: false'."
-    )
+def scratch_warnings(view: View, changes: NodeChanges, sees: _Sees = lambda _: True) -> Iterator[str]:
+    """Yield a sentence for each scratch folder that its services would leave behind."""
+    after = _with_changes(view, changes)
+    for volume in sorted(view.volumes.values(), key=name_of):
+        for copy in (copy for copy in volume.data if copy.node_id in changes and holds_data(copy)):
+            is_left_now = is_left_behind(after, volume, copy) and not is_left_behind(view, volume, copy)
+            if is_left_now and any(_users(view, volume, copy)):
+                yield (
+                    f"{_named('folder', volume, sees)} counts as scratch, so its files stay behind on "
+                    f"{view.name_of_node(copy.node_id)}, and its tasks start without them. To keep the tasks with "
+                    "these files, give the mount 'x-any-node: false'."
+                )
 
 
 def describe_outage(outage: Outage, sees: _Sees = lambda _: True) -> str:
@@ -125,14 +133,6 @@ def _stranded(view: View, after: View, changes: NodeChanges) -> Iterator[Strande
                 ]
                 if waiting or changes[copy.node_id] is None:
                     yield Stranded(volume, copy.node_id, waiting)
-
-
-def _scratch(view: View, after: View, changes: NodeChanges) -> Iterator[Stranded]:
-    for volume in sorted(view.volumes.values(), key=name_of):
-        for copy in (copy for copy in volume.data if copy.node_id in changes and holds_data(copy)):
-            is_left_now = is_left_behind(after, volume, copy) and not is_left_behind(view, volume, copy)
-            if is_left_now and (users := list(_users(view, volume, copy))):
-                yield Stranded(volume, copy.node_id, users)
 
 
 def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:

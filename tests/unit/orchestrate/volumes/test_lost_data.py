@@ -24,7 +24,7 @@ from swarm_manager.core.backups.restarts import awaited_task
 from swarm_manager.core.data.copies import adopt
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.mounts.folder_places import folder_record
-from swarm_manager.core.node_changes.impact import describe_scratch, impact
+from swarm_manager.core.node_changes.impact import scratch_warnings
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.volumes.data_search import answered, questions, searched
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
@@ -371,7 +371,7 @@ def test_a_drain_names_the_scratch_folder_that_it_leaves_behind(tmp_path: Path, 
     cluster.join("n2")
     drained = copy_of(cluster.snapshot.nodes["n1"])
     drained.spec.availability = NODE_AVAILABILITY_DRAIN
-    said = [describe_scratch(cluster.snapshot, left) for left in impact(cluster.snapshot, {"n1": drained}).scratch]
+    said = scratch_warnings(cluster.snapshot, {"n1": drained})
     assert [text.partition(",")[0] for text in said] == (["Folder /srv/db counts as scratch"] if is_temporary else [])
 
 
