@@ -15,7 +15,7 @@ _LINK = re.compile(r"\[([^\]]+)\]\(([^):#\s]+)[^):\s]*\)")
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Add the README."""
-    readme = re.sub(r"\]\((?!#)", "](../", (ROOT / "README.md").read_text()).replace("](../docs/", "](")
+    readme = re.sub(r"\]\((?!#|https://)", "](../", (ROOT / "README.md").read_text()).replace("](../docs/", "](")
     files.append(File.generated(config, "overview.md", content=readme))
     return files
 
