@@ -3949,7 +3949,6 @@ class DeployStackRequest(_message.Message):
     REFRESH_IMAGES_FIELD_NUMBER: _builtins.int
     ONE_OFF_FIELD_NUMBER: _builtins.int
     WITHOUT_RESTART_FIELD_NUMBER: _builtins.int
-    OTHER_BUILDERS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3982,7 +3981,9 @@ class DeployStackRequest(_message.Message):
     is_before_0_5: _builtins.bool
     """set by the manager that receives the call, from the client's version"""
     as_compose: _builtins.bool
-    """As docker compose does: run finished services again, and refuse the deploy if an image cannot be had or pulled."""
+    """As docker compose does: run finished services again, and refuse the deploy if an image cannot be had or pulled.
+    The latest build or pull of an image counts for all of the file's services that name it.
+    """
     refresh_images: _builtins.bool
     """pin each service to what the name of its image stands for now"""
     @_builtins.property
@@ -4071,10 +4072,6 @@ class DeployStackRequest(_message.Message):
     def without_restart(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with `as_compose`: the services for which the file names no restart policy"""
 
-    @_builtins.property
-    def other_builders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The file's services that have a build, and are not among `services`. One that names such an image gets that build."""
-
     def __init__(
         self,
         *,
@@ -4116,11 +4113,10 @@ class DeployStackRequest(_message.Message):
         refresh_images: _builtins.bool | None = ...,
         one_off: Global___OneOffCommand | None = ...,
         without_restart: _abc.Iterable[_builtins.str] | None = ...,
-        other_builders: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "other_builders", b"other_builders", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

@@ -19,7 +19,6 @@ NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest.file": "'swarm-cli compose'",
     "DeployStackRequest.as_compose": "'swarm-cli compose'",
     "DeployStackRequest.one_off": "'swarm-cli compose'",
-    "DeployStackRequest.other_builders": "'swarm-cli compose'",
     "DeployStackRequest.stop_grace_period": "'swarm-cli compose'",
     "DeployStackRequest.without_restart": "'swarm-cli compose'",
     "FindTaskRequest.only_deployed": "'swarm-cli compose'",

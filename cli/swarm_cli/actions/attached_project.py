@@ -102,7 +102,7 @@ class AttachedProject:
         ending_ids = [one for one in self._ids if one in shown or ending.at_first_exit or not shown]
         for answer in follow(client.connection, self._ids, since_version=client.written_version):
             exits = self._exits() if ending.at_first_exit else []
-            counted = _without_awaited(exits, answer.services.values())
+            counted = _without_awaited(exits, answer.services.values(), ending.code_from)
             if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
                 echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
                 return _code_to_return(ending, counted[0], exits)
@@ -116,15 +116,15 @@ class AttachedProject:
         since_ns = self._response.decided_at.ToNanoseconds()
         tasks = self._session.client.tasks.list(service_ids=self._ids)
         ended = (task for task in tasks if task.status.state == TASK_STATE_COMPLETE or is_failure(task.status))
-        recent = (task for task in ended if task.status.timestamp.ToNanoseconds() > since_ns)
+        recent = (task for task in ended if task.status.timestamp.ToNanoseconds() >= since_ns)
         return sorted(recent, key=lambda task: task.status.timestamp.ToNanoseconds())
 
 
-def _without_awaited(exits: Sequence[Task], services: Iterable[Service]) -> list[Task]:
-    """Leave out the one-shots whose success other services wait for: their end is no reason to stop."""
+def _without_awaited(exits: Sequence[Task], services: Iterable[Service], named: str) -> list[Task]:
+    """Leave out the one-shots whose success other services wait for: their end is no reason to stop, unless named."""
     needs = (need for service in services for need in service.spec.depends_on)
     awaited = {need.service for need in needs if need.condition == ServiceDependency.CONDITION_COMPLETED}
-    return [task for task in exits if task.service_annotations.name not in awaited]
+    return [task for task in exits if task.service_annotations.name not in awaited - {named}]
 
 
 def _goes_on(answer: WaitServicesResponse, service_id: str) -> bool:

@@ -1,11 +1,13 @@
 """What the state remembers about the images of services: their notes, and which images each has been offered."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.images.image_names import pinned_digest
 from swarm_api.images.notes import (
     NOTE_LABEL,
+    RENEWED_LABEL,
     down_note_spec,
     is_down_note,
     note_name,
@@ -14,6 +16,7 @@ from swarm_api.images.notes import (
     noted_pin,
 )
 from swarm_api.kinds import CONFIG, SERVICE, name_of
+from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Config, SeenImages, Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ConfigSpec
@@ -36,19 +39,57 @@ def note_of(view: View, service: str) -> Config | None:
     return config if noted_pin(config) else None
 
 
+def note_sharers(request: DeployStackRequest) -> list[str]:
+    """Return the services for which an image's name stands for one image, as a tag does on a single machine."""
+    names = [*(spec.annotations.name for spec in request.services), *request.keep_services]
+    return [name for name in names if request.as_compose and is_in(request.name, name)]
+
+
+def latest_digest(view: View, service: str, image: str, sharers: Iterable[str]) -> str:
+    """Return the image's digest in the service's note, or in that of a later build or pull for one of the sharers."""
+    others = filter(None, (note_of(view, name) for name in sharers))
+    notes = [note_of(view, service), *(note for note in others if RENEWED_LABEL not in note.spec.annotations.labels)]
+    of_image = (note for note in filter(None, notes) if noted_digest(note, image) and not is_down_note(note))
+    return noted_digest(max(of_image, key=lambda note: note.meta.version.index, default=None), image)
+
+
+def note_pulls(view: View, changes: ChangeSetBuilder, request: DeployStackRequest) -> list[str]:
+    """Leave notes of the pulls of a deploy that lacks some of the services that share them. Return whose they are."""
+    if not (request.as_compose and request.keep_services):
+        return []
+    noted = []
+    for spec in (spec for spec in request.services if spec.annotations.name in request.pull_once):
+        name, container = spec.annotations.name, spec.task.container
+        if digest := pinned_digest(container.image, container.image_pin):
+            _store_note(view, changes, note_spec(name, container.image, digest))
+            noted.append(name)
+    return noted
+
+
 def leave_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
     """Store a note, which the next deploy takes even if the service was rolled back from that digest."""
     name = spec.annotations.labels[NOTE_LABEL]
-    require(view, ["update", "create"], CONFIG.noun, spec.annotations.name)
-    if (note := note_of(view, name)) is None:
-        changes.create(new_data_object(view, spec))
-    elif note.spec != spec:
-        refuse_in_use(view, note, users_of(view, note.id), CHANGE_SERVICES)
-        changes.update(_with_spec(note, spec))
+    _store_note(view, changes, spec)
     if (service := view.named(SERVICE, name)) is not None and service.seen_images.noted:
         changed = copy_of(service)
         changed.seen_images.noted = ""
         changes.follow(changed)
+
+
+def _store_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
+    require(view, ["update", "create"], CONFIG.noun, spec.annotations.name)
+    if (note := note_of(view, spec.annotations.labels[NOTE_LABEL])) is None:
+        changes.create(new_data_object(view, spec))
+    elif note.spec != spec or _is_overtaken(view, note):
+        refuse_in_use(view, note, users_of(view, note.id), CHANGE_SERVICES)
+        changes.update(_with_spec(note, spec))
+
+
+def _is_overtaken(view: View, note: Config) -> bool:
+    """Say whether a later note has another digest for the image, so that a repeat of this one is news."""
+    image = noted_pin(note).rpartition("@")[0]
+    later = (other for other in view.configs.values() if other.meta.version.index > note.meta.version.index)
+    return any(noted_digest(other, image) not in ("", noted_digest(note, image)) for other in later)
 
 
 def note_before_down(view: View, changes: ChangeSetBuilder, service: Service, *, with_volumes: bool) -> None:
@@ -83,12 +124,17 @@ def _is_outdated(note: Config, service: Service) -> bool:
 
 
 def record_images(
-    view: View, changes: ChangeSetBuilder, seen: Mapping[str, SeenImages], platforms: Mapping[str, Sequence[Platform]]
+    view: View,
+    changes: ChangeSetBuilder,
+    seen: Mapping[str, SeenImages],
+    platforms: Mapping[str, Sequence[Platform]],
+    noted: Container[str] = (),
 ) -> None:
     """Add to a decided write what its services have `seen`, by name, and have notes follow the pins that it sets.
 
     Otherwise `down` and `up` would bring back an image that a rollback or a later pull has replaced.
     `platforms` are those of the services' new images; RefusedError if no node of a service can run its image.
+    The write has new notes for the services in `noted`.
     """
     written = (change.object.service for change in changes.change_set.changes if change.object.HasField("service"))
     changed = {name_of(service): service for service in written if not service.pending_delete}
@@ -97,7 +143,8 @@ def record_images(
         service = changed.get(name) or copy_of(before)
         if name in seen:
             service.seen_images.CopyFrom(seen[name])
-        _renew_note(view, changes, service, before)
+        if name not in noted:
+            _renew_note(view, changes, service, before)
         if name_of(service):
             record_platforms(view, service, platforms.get(name, ()))
         if name not in changed and before.id and service != before:
@@ -116,7 +163,9 @@ def _renew_note(view: View, changes: ChangeSetBuilder, service: Service, before:
     if not digest or noted in ("", digest):
         return
     if container.image_pin != before.spec.task.container.image_pin or noted == service.seen_images.noted:
-        changes.follow(_with_spec(note, note_spec(name_of(service), container.image, digest)))
+        renewed = note_spec(name_of(service), container.image, digest)
+        renewed.annotations.labels[RENEWED_LABEL] = "true"
+        changes.follow(_with_spec(note, renewed))
         if service.HasField("seen_images"):
             service.seen_images.noted = digest
 

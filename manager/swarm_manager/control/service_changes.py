@@ -19,7 +19,14 @@ from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceErro
 from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks
 from swarm_manager.control.checks.service_checks import resolve_spec
 from swarm_manager.control.permitted import find, visible
-from swarm_manager.control.service_updates import accepting_rollback, restarted, rolled_back, with_grace, with_spec
+from swarm_manager.control.service_updates import (
+    accepting_rollback,
+    restarted,
+    rolled_back,
+    run_again_if_due,
+    with_grace,
+    with_spec,
+)
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of
@@ -123,7 +130,10 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
     if service.pending_delete:
         raise RefusedError(f"Service {name_of(service)} was removed; its last tasks are being stopped.")
     if step.spec is None:
-        changed = restarted(service, caller_name(), changes.now)
+        is_start = request.action == request.ACTION_START
+        changed = run_again_if_due(view, service, service, changes.now) if is_start else service
+        if changed is service:
+            changed = restarted(service, caller_name(), changes.now)
     else:
         changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
     if is_stopped(changed.spec) and not is_stopped(service.spec):

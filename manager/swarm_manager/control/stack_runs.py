@@ -18,6 +18,7 @@ from swarm_api.kinds import SERVICE, STACK, Kind, name_of
 from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.archives import part_names
 from swarm_api.spec.project_folders import folder_of_mount
+from swarm_api.spec.stack_parts import anonymous_sources
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec, ServiceDependency, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
@@ -173,6 +174,9 @@ class RunDeployment(Deployment):
         if asked.tty:
             start.terminal.CopyFrom(TerminalSize())
         spec = one_off_spec(own, start)
+        anonymous = set(anonymous_sources(self._request.name, own))
+        for mount in (mount for mount in spec.task.container.mounts if mount.source in anonymous):
+            mount.source = ""  # each container of docker compose has its own, which begins with the image's files
         for need in own.depends_on:
             spec.depends_on.add(service=need.service, condition=need.condition, optional=need.optional)
         return spec

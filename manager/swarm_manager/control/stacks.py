@@ -33,7 +33,7 @@ from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.compose_text import ComposeLoader, remark_of
 from swarm_manager.control.deployment import Deployment, written_services
 from swarm_manager.control.file_pieces import PiecesServicer
-from swarm_manager.control.image_notes import record_images
+from swarm_manager.control.image_notes import note_pulls, record_images
 from swarm_manager.control.permitted import find, require, select
 from swarm_manager.control.preparation import Prepared, PreparingServicer, RollbackPreviewer
 from swarm_manager.control.references import visible_members
@@ -122,7 +122,8 @@ class StackRpcs(PreparingServicer, PiecesServicer):
                 response.warnings.extend(store_login(snapshot, changes, login))
             # The service of a command stays as it is, so its next deploy must still find the image new.
             seen = {name: images for name, images in prepared.seen_images.items() if name != request.one_off.service}
-            record_images(snapshot, changes, seen, _platforms(changes, prepared))
+            noted = note_pulls(snapshot, changes, prepared.request)
+            record_images(snapshot, changes, seen, _platforms(changes, prepared), noted)
             response.notes.extend(follow_checks.record_attempt(snapshot, changes, prepared.request))
             return response
 

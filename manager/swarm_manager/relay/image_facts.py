@@ -9,7 +9,7 @@ import grpc
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.choice import Copies, Resolved, Wish
 from swarm_api.images.image_names import digest_in, is_digest, listed_name, parse_image, pinned_name
-from swarm_api.images.notes import is_down_note, noted_digest, service_in
+from swarm_api.images.notes import service_in
 from swarm_api.images.registry_logins import login_name
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Node, Service
@@ -19,7 +19,7 @@ from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform, RegistrySources
 
-from swarm_manager.control.image_notes import note_of
+from swarm_manager.control.image_notes import latest_digest, note_of
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import has_run_with
 from swarm_manager.core.state.snapshot import View
@@ -64,6 +64,7 @@ class ImageFacts:
         self._refusals: set[str] = set()  # those problems that are a node's final answer
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
         self.deployed_logins: dict[str, SecretSpec] = {}  # likewise those of a deploy, by their names
+        self.note_sharers: list[str] = []  # the services whose builds and pulls count for each other
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
 
@@ -98,8 +99,7 @@ class ImageFacts:
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service."""
-        note = note_of(self._store.snapshot, service)
-        return "" if is_down_note(note) else noted_digest(note, image)
+        return latest_digest(self._store.snapshot, service, image, self.note_sharers)
 
     def copies(self, image: str) -> Copies | None:
         """What nodes have under a name."""

@@ -20,6 +20,7 @@ from swarm_api.images.image_names import digest_in, is_digest, listed_name
 from swarm_api.objects_pb2 import SeenImages
 from swarm_api.releases import Release, cluster_version
 
+from swarm_manager.control.image_notes import note_sharers
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.schedule.image_platforms import image_digest
@@ -59,6 +60,7 @@ class PinImages:
             facts.new_login = prepared.request.registry_login
         else:
             facts.deployed_logins = {login.annotations.name: login for login in prepared.request.registry_logins}
+            facts.note_sharers = note_sharers(prepared.request)
         try:
             await self._pin(prepared, facts)
         finally:
@@ -91,8 +93,6 @@ class PinImages:
         pin_all(wanted, choices)
         built = built_images(wanted)
         for wish, choice in zip(wanted, choices, strict=True):
-            if wish.is_other_builder:
-                continue
             name = wish.spec.annotations.name
             if choice.seen != SeenImages() or wish.before is not None:
                 prepared.seen_images[name] = choice.seen

@@ -73,12 +73,12 @@ def _of_last_deploy(view: View, name: str, tasks: Sequence[Task]) -> Sequence[Ta
         return current
     service = view.services[started[0].service_id]
     why = service.update_status.message if is_undone(view, service) else progress(view, service.id).reason
-    why = why.rstrip(".") or "it has just begun"
+    why = why.rstrip(".") or service.update_status.message or "it has just begun"
     raise RefusedError(
         f"Service {name} runs only a release that the last deploy was to replace ({why})",
         Remedy(
             action="Run the command in a task of its own, or enter the earlier release on purpose.",
-            cli=f"'swarm-cli compose run' uses the new release, and 'swarm-cli exec {name}' enters the earlier one",
+            cli=f"'swarm-cli compose run' uses the new release, and 'swarm-cli exec {name} COMMAND' the earlier one",
         ),
     )
 

@@ -60,8 +60,3 @@ def without_restart(project: Project) -> list[str]:
         for name, service in project.services.items()
         if service.get("restart") in (None, "") and "restart_policy" not in (service.get("deploy") or {})
     ]
-
-
-def other_builders(project: Project) -> list[str]:
-    """Return the services of the file that have a build, and are not selected."""
-    return [name for name, service in project.defined.items() if "build" in service and name not in project.services]

@@ -21,7 +21,6 @@ Theory of operation
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import product
 from typing import NamedTuple, Protocol
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, ServiceBuild, UpdateServiceRequest
@@ -93,7 +92,7 @@ class Wish:
     is_dry_run: bool = False
     is_refresh: bool = False  # the caller wants what the name stands for now
     is_pulled_once: bool = False  # its pull policy `always` is for this request alone
-    is_other_builder: bool = False  # the request lacks it; its choice is for the services that name its image
+    shares_notes: bool = False  # a build or pull for another service of its file counts too
 
 
 @dataclass(slots=True)
@@ -122,8 +121,8 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
                 is_dry_run=request.dry_run,
                 is_refresh=request.refresh_images,
                 is_pulled_once=name in request.pull_once,
+                shares_notes=request.as_compose,
             )
-        yield from _of_other_builders(request, facts)
     elif isinstance(request, CreateServiceRequest):
         if not request.spec.task.one_off:  # it runs the image of its service
             yield Wish(request.spec, None, given=_pin(request.spec))
@@ -134,21 +133,6 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
             yield Wish(request.spec, before, given=_pin(request.spec), is_refresh=is_refresh)
         elif is_refresh or new.force_update > old.force_update:
             yield Wish(request.spec, before, is_refresh=is_refresh)
-
-
-def _of_other_builders(request: DeployStackRequest, facts: Facts) -> Iterator[Wish]:
-    """Yield the builders outside the request that have built an image which its services only name."""
-    builders = {build.service for build in request.builds}
-    built = {spec.task.container.image for spec in request.services if spec.annotations.name in builders}
-    named = {spec.task.container.image for spec in request.services} - built
-    for name, image in product(request.other_builders, sorted(named)):
-        if facts.noted(name, image):
-            spec = ServiceSpec()
-            spec.annotations.name, spec.task.container.image = name, image
-            build = ServiceBuild(service=name)
-            yield Wish(
-                spec, facts.service(name), build, is_deploy=True, is_dry_run=request.dry_run, is_other_builder=True
-            )
 
 
 def choose(wish: Wish, facts: Facts, built: Collection[str]) -> Choice:
@@ -262,7 +246,8 @@ class _Chooser:
     def _take_note(self) -> bool:
         """Take a build or pull that is new to the service. Return whether there is one."""
         choice = self._choice
-        if not self._wish.is_deploy or (self._policy == ContainerSpec.PULL_POLICY_NEVER and self._wish.build is None):
+        has_no_source = self._policy == ContainerSpec.PULL_POLICY_NEVER and self._wish.build is None
+        if not self._wish.is_deploy or (has_no_source and not self._wish.shares_notes):
             return False
         noted = self._facts.noted(self._name, self._image)
         is_new = noted not in ("", choice.seen.noted)

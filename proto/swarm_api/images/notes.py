@@ -15,6 +15,7 @@ from swarm_api.specs_pb2 import ConfigSpec
 
 NOTE_LABEL = "swarm.image.of"
 INPUTS_LABEL = "swarm.image.inputs"
+RENEWED_LABEL = "swarm.image.renewed"  # the note has followed its service's pin, and tells of no build or pull
 _SEEN_LABEL = "swarm.image.seen"
 
 

@@ -100,7 +100,7 @@ class StackRemoval:
         chosen = [self._members[name] for name in self._chosen & self._members.keys() - self._orphans]
         declared = {volume for name in self._chosen & self._defined.keys() for volume in self._defined[name].volumes}
         is_mounted = mounted_by(chosen)
-        is_anonymous = _matching(source for spec in chosen for source in _anonymous_volumes(self._stack, spec))
+        is_anonymous = _matching(source for spec in chosen for source in anonymous_sources(self._stack, spec))
         is_declared = _matching(_SLOT.sub("[0-9]*", name) for name in declared)
         is_needed = mounted_by(spec for name, spec in self._specs.items() if name not in self.removed)
 
@@ -173,7 +173,8 @@ def _matching(sources: Iterable[str]) -> Callable[[str], bool]:
     return lambda name: name in names or any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
-def _anonymous_volumes(stack: str, spec: ServiceSpec) -> Iterator[str]:
+def anonymous_sources(stack: str, spec: ServiceSpec) -> Iterator[str]:
+    """Yield the names that the service's anonymous volumes of the compose file have in the cluster."""
     short = name_in_file(stack, spec.annotations.name)
     for mount in spec.task.container.mounts:
         # One that `volumes_from` lends has no slot, so only its digest tells it from a folder's.

@@ -137,6 +137,9 @@ def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
     if not (folders and _may_write(task)):
         return set()
     fellows = {service.id for folder in folders for service in services_with(view, folder)}
+    if task.spec.one_off and not begins_written(task):  # readers would have to follow what it writes
+        others = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
+        return {other.node_id for other in others if is_assigned(other) and is_wanted(other)}
     if not begins_written(task):
         is_spread = view.services[task.service_id].spec.replicated.replicas > 1
         fellows = set() if is_spread else fellows - {task.service_id}

@@ -307,6 +307,75 @@ def test_a_service_that_names_the_image_of_another_gets_its_latest_build(shop, j
     assert new != old
 
 
+def test_the_latest_build_of_a_name_counts_for_all_services_that_build_it(shop, jobs):
+    def build(text, line):
+        Path("Dockerfile").write_text(f"FROM scratch\nENV A={text}\n")
+        shop.must(line)
+        shop.must("compose run worker ls")
+        shop.must("compose up -d")
+        assert shop.images_of("shop_web") == shop.images_of("shop_worker") == [jobs[-1].spec.container.image_pin]
+        return shop.images_of("shop_web")
+
+    write(web={"build": ".", "image": "own"}, worker={"build": ".", "image": "own"})
+    first = build(1, "compose build web")
+    second = build(2, "compose build web")
+    third = build(3, "compose run --build worker ls")
+    assert first != second != third
+    shop.must("service rollback shop_web")
+    shop.must("compose up -d")
+    assert shop.images_of("shop_web") == second
+    assert shop.images_of("shop_worker") == third
+
+
+def test_a_repeated_build_counts_again_after_another_of_the_same_name(shop):
+    write(web={"build": ".", "image": "own"}, worker={"build": ".", "image": "own"})
+    Path("Dockerfile").write_text("FROM scratch\n")
+    shop.must("compose up -d")
+    first = shop.images_of("shop_web")
+    Path("Dockerfile").write_text("FROM scratch\nENV A=1\n")
+    shop.must("compose build worker")
+    Path("Dockerfile").write_text("FROM scratch\n")
+    shop.must("compose build web")
+    shop.must("compose up -d")
+    assert shop.images_of("shop_worker") == first
+
+
+@pytest.mark.parametrize("line", ["pull web", "run --pull always web ls", "up -d --pull always web"])
+def test_a_pull_for_one_service_counts_for_all_that_name_its_image(shop, line):
+    write(web="app:1", worker="app:1")
+    shop.must("compose up -d")
+    pushed = shop.cluster.nodes.engines.registry["app:1"] = digest_of(b"pushed again")
+    shop.must(f"compose {line}")
+    shop.must("compose up -d")
+    assert shop.images_of("shop_web") == shop.images_of("shop_worker") == [f"app:1@{pushed}"]
+
+
+def test_run_gets_anonymous_volumes_of_its_own(shop, jobs):
+    write(top={"volumes": {"kept": {}}}, db={"image": "db:1", "volumes": ["/data", "kept:/kept"]})
+    shop.must("compose up -d")
+    shop.must("compose run db ls")
+    assert {mount.target: mount.source for mount in jobs[0].spec.container.mounts} == {
+        "/data": "",
+        "/kept": "shop_kept",
+    }
+
+
+def test_run_writes_a_folder_where_it_is_being_read(shop, jobs):
+    Path("static").mkdir()
+    Path("static/page").write_text("1")
+    assets = {"image": "app:1", "profiles": ["tools"], "volumes": ["./static:/static"]}
+    write(web={"image": "app:1", "volumes": ["./static:/static:ro"]}, assets=assets)
+    shop.must("compose up -d")
+    shop.must("compose run assets ls")
+    assert jobs[0].node_id == shop.cluster.running("shop_web")[0].node_id
+
+
+def test_up_ends_with_the_named_service_although_another_waits_for_it(shop):
+    write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
+    shop.must("compose up --exit-code-from schema")
+    assert not shop.cluster.running("shop_web")
+
+
 def test_run_takes_no_dependency_on_a_lost_node_for_ready(shop):
     db = {"image": "db:1", "volumes": ["data:/data"], "deploy": {"placement": {"constraints": ["node.hostname == n3"]}}}
     write(top={"volumes": {"data": {}}}, db=db, web={"image": "app:1", "depends_on": ["db"]})
@@ -416,8 +485,10 @@ def test_start_runs_a_failed_one_shot_again_and_restart_runs_no_schedule(shop):
     write(check={"image": "db:1", "restart": "no"}, nightly=nightly)
     shop.must("compose up -d")
     before = task_ids(shop, "check")
-    shop.must("compose start")
-    assert task_ids(shop, "check") - before
+    for _ in range(2):
+        shop.must("compose start")
+        assert task_ids(shop, "check") - before
+        before = task_ids(shop, "check")
     assert "nightly" not in shop.run("compose restart").out
     assert not task_ids(shop, "nightly")
 
