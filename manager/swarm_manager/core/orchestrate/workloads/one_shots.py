@@ -1,6 +1,5 @@
 """Services that run to their end, such as a migration: whether one has finished, and how."""
 
-
 from swarm_api.objects_pb2 import Service
 from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
