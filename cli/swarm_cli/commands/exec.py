@@ -213,7 +213,7 @@ def _warn_if_not_deployed(service: str) -> None:
     from swarm_api.project._edited_files import gets_other_containers
 
     with suppress(ComposeError, ClientError):  # a run needs neither the files nor the right to deploy
-        loaded = chosen_project().load([service], is_for_convert=True)
+        loaded = chosen_project().load([service], is_for_convert=True, reads_pipes=False)
         name = name_in_stack(loaded.name, service)
         if gets_other_containers(current().client, selected(loaded, [service], with_dependencies=False), name):
             warn(

@@ -90,7 +90,7 @@ def restart(
 
     SERVICE is a name in the compose file. Default: all services. Files that you have edited arrive only with 'up'.
     """
-    _warn_of_edited_files(project, project.stack(), services)
+    _warn_of_edited_files(project, services)
     change_project("restart", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s, as_compose=as_compose)
 
 
@@ -105,21 +105,25 @@ def change_project(
 ) -> None:
     """Stop, start or restart services of a project. The managers need its file to tell which are meant."""
     stack, file = project.name, None
-    if project.has_file and (as_compose or not stack):
+    if project.has_file and as_compose:
         loaded = project.load(services)
         stack, file = loaded.name, outline_of(loaded)
     elif project.has_file:
+        named = None if stack else project.load()
+        stack = named.name if named else stack
         with suppress(ComposeError):  # the name is enough for the short form
-            file = outline_of(project.load(services))
+            file = outline_of(named or project.load(reads_pipes=False))
     change_services(action, services, wait, stack=stack or "", grace_s=grace_s, file=file, as_compose=as_compose)
 
 
-def _warn_of_edited_files(project: ProjectChoice, stack: str, services: Sequence[str]) -> None:
+def _warn_of_edited_files(project: ProjectChoice, services: Sequence[str]) -> None:
     """Under docker compose, a restart is the way to apply them."""
     from swarm_api.project._edited_files import services_with_edited_files
 
     with suppress(ComposeError, ClientError):  # a restart needs neither the files nor the right to deploy
-        edited = services_with_edited_files(current().client, project.load(services), stack)
+        loaded = project.load(services, reads_pipes=False)
+        stack = loaded.name
+        edited = services_with_edited_files(current().client, loaded, stack)
         chosen = {*services, *(name_in_stack(stack, short) for short in services)}
         if names := [name for name in edited if name in chosen or not services]:
             warn(f"The mounted files of {', '.join(names)} differ from yours; only 'swarm-cli up' sends them.")

@@ -25,11 +25,15 @@ class ProjectChoice:
     env_files: Sequence[str] = ()
     folder: str = ""
 
-    def load(self, services: Sequence[str] = (), *, is_for_convert: bool = False) -> "Project":
+    def load(
+        self, services: Sequence[str] = (), *, is_for_convert: bool = False, reads_pipes: bool = True
+    ) -> "Project":
         """The project, with these services also when their profile is not active; ComposeError when it is invalid.
 
-        With `is_for_convert`, some of the problems are left for `convert` to report.
+        With `is_for_convert`, some of the problems are left for `convert` to report. Without `reads_pipes`, a file
+        that can be read only once is a ComposeError.
         """
+        from swarm_api.compose.file_source import DISK, RegularFiles
         from swarm_api.compose.load import load
 
         return load(
@@ -39,6 +43,7 @@ class ProjectChoice:
             env_files=self.env_files,
             enabled=services,
             is_for_convert=is_for_convert,
+            files=DISK if reads_pipes else RegularFiles(),
             folder=self.folder,
         )
 

@@ -123,6 +123,15 @@ class DiskFiles(FileSource):
         return repository_around(path)
 
 
+class RegularFiles(DiskFiles):
+    """The same without pipes and standard input, for a reader that must use up nothing."""
+
+    def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        if str(path) == "-" or (self.exists(path) and not self.is_file(path)):
+            raise OSError(errno.ESPIPE, "it is not a regular file")
+        return super().read(path, limit_bytes)
+
+
 DISK: FileSource = DiskFiles()
 
 #: Stands for each folder of the sender's whose name is not known.

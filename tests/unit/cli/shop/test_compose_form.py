@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import tempfile
 from pathlib import Path
 
@@ -491,6 +492,27 @@ def test_start_runs_a_failed_one_shot_again_and_restart_runs_no_schedule(shop):
         before = task_ids(shop, "check")
     assert "nightly" not in shop.run("compose restart").out
     assert not task_ids(shop, "nightly")
+
+
+@pytest.mark.parametrize("command", ["stop", "start", "restart"])
+def test_the_short_form_reads_a_piped_file_once_and_enables_no_profile(shop, command):
+    write(web={"image": "app:1", "profiles": ["x"], "depends_on": ["db"]}, db={"image": "db:1", "profiles": ["y"]})
+    shop.must("up --profile x --profile y")
+    Path("text").write_text(f"name: shop\n{Path('compose.yaml').read_text()}")
+    assert "shop_web" in shop.must(f"{command} -f - web").out
+
+
+def test_the_warning_of_the_short_run_reads_no_pipe(shop):
+    Path("key").write_text("1")
+    write(top={"secrets": {"key": {"file": "key"}}}, web={"image": "app:1", "secrets": ["key"]})
+    shop.must("up")
+    reading, writing = os.pipe()
+    os.write(writing, b"rows")
+    os.close(writing)
+    write(top={"secrets": {"key": {"file": f"/dev/fd/{reading}"}}}, web={"image": "app:1", "secrets": ["key"]})
+    shop.must("run web ls")
+    with os.fdopen(reading, "rb") as pipe:
+        assert pipe.read() == b"rows"
 
 
 def test_rm_keeps_what_a_service_needs_to_start_again(shop):
