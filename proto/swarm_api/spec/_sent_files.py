@@ -215,7 +215,8 @@ class SentFiles:
 
     def has_build_next_to(self, path: str) -> bool:
         """Say whether the path's folder is an ignored one with a placeholder such as `.gitkeep`, and ignored files."""
-        return posixpath.dirname(path) in self._builds_with_placeholder
+        # What another checkout has sent there, such as a key in `certs`, need not be of an earlier build.
+        return self.facts.is_sole and posixpath.dirname(path) in self._builds_with_placeholder
 
     @cached_property
     def _builds_with_placeholder(self) -> frozenset[str]:

@@ -571,6 +571,13 @@ def test_a_file_beside_a_placeholder_goes_with_a_new_build(world, change_of_buil
     assert not problems(world)
 
 
+def test_a_file_of_another_checkout_stays_next_to_a_placeholder(world):
+    patterns = ["certs/*", "!.gitkeep"]
+    world.up(world.checkout("admin", {"certs/.gitkeep": "", "certs/prod.key": "secret"}, patterns))
+    world.up(world.checkout("laptop", {"certs/.gitkeep": "", "certs/dev.key": "test"}, patterns))
+    assert "certs/prod.key" in world.files()
+
+
 @needs_root
 def test_the_only_checkout_changes_the_owners_of_an_unwritten_folder(world):
     laptop = world.checkout("laptop", {"work/old": "a"}, [], "./work:/app")
