@@ -49,6 +49,8 @@ def _about_new_volumes(view: View, service: Service) -> Iterator[str]:
     # One volume with a single copy keeps all replicas on its node.
     if not (volumes and _may_spread(view, service) and all(_gets_several_copies(view, one) for one in volumes)):
         return
+    if service.spec.recreations:  # with this key, the user has said that the replicas keep the same data apart
+        return
     remedy = f"To share one, give the service the affinity service=={name} (deploy.placement.x-affinities)"
     if is_kept_apart(service):
         remedy = "To share one, drop what keeps the replicas on different nodes"
