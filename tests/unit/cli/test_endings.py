@@ -36,7 +36,7 @@ def test_done_is_0(cluster: ServedCluster, swarm: Run) -> None:
         ("servcie ls", "There is no command 'swarm-cli servcie'; did you mean 'service'?"),
         ("service inpsect web", "There is no command 'swarm-cli service inpsect'; did you mean 'inspect'?"),
         ("service sp web", "There is no command 'swarm-cli service sp'; did you mean 'ps'?"),
-        ("service list", "There is no command 'swarm-cli service list'; did you mean 'ls'?"),
+        ("network list", "There is no command 'swarm-cli network list'; did you mean 'ls'?"),
         ("plan web", "There is no command 'swarm-cli plan'; did you mean 'stack plan'?"),
         ("stack kill web", "There is no command 'swarm-cli stack kill'."),
         ("service zebra", "There is no command 'swarm-cli service zebra'."),

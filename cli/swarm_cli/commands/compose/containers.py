@@ -101,7 +101,7 @@ def top_(services: tuple[str, ...]) -> None:
 
 @variant(stats)
 def stats_(names: tuple[str, ...], **arguments: Any) -> int:
-    """Show a live stream of the resource usage of the project's containers."""
+    """Stream the resource usage of the project's containers."""
     meant = tuple(deployed(names))
     return int(call(stats, names=meant, **arguments)) if meant else 0
 
@@ -120,6 +120,6 @@ def events_(services: tuple[str, ...], as_json: bool, filters: dict[str, list[st
 
 @variant(images)
 def images_(services: tuple[str, ...]) -> None:
-    """List the images that the project's services run, and the nodes that have them."""
+    """List the images of the project's services, and their nodes."""
     if names := tuple(deployed(services)):
         call(images, services=names)

@@ -118,7 +118,7 @@ def run_(
     allow_mount_changes: bool,
     **arguments: Any,
 ) -> int:
-    """Run a command in a new task, with the service as the compose file has it.
+    """Run a command in a new task, with the service as the file has it.
 
     Missing images are built, and dependencies that do not run are started. The task has the service's volumes, but
     none of its traffic. No service that runs is changed. The task is removed when the command exits.

@@ -16,7 +16,7 @@ from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_
 from swarm_cli.actions.attached_project import STOPPED_CODE
 from swarm_cli.commands.compose.variants import deployed
 from swarm_cli.commands.project import some_services
-from swarm_cli.flags.common import check_filter, filter_option, format_option
+from swarm_cli.flags.common import check_filter, filter_option, format_option, wide_option
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.tasks import node_name, short_image
@@ -43,6 +43,7 @@ _SHORT_ID, _SHORT_COMMAND = 12, 20
 @click.option("--quiet", "-q", is_flag=True, help="Print only the containers' IDs.")
 @click.option("--no-trunc", is_flag=True, help="Do not truncate output.")
 @format_option
+@wide_option
 def ps_(
     services: tuple[str, ...],
     show_all: bool,
@@ -70,9 +71,8 @@ def ps_(
     elif form != "table":
         print_document(rows, form)
     else:
-        print_table(
-            Table(list(map(Column, _COLUMNS)), [[row[key] for key in _COLUMNS.values()] for row in rows]), wide=True
-        )
+        cells = [[row[key] for key in _COLUMNS.values()] for row in rows]
+        print_table(Table(list(map(Column, _COLUMNS)), cells), wide=current().wide)
 
 
 def _rows(services: Mapping[str, Service], *, whole: bool) -> Iterator[_Row]:

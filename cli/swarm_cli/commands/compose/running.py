@@ -32,7 +32,7 @@ def stop_(**arguments: Any) -> None:
 @click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy.")
 @wait_timeout_option
 def start_(services: tuple[str, ...], detach: bool, quiet: bool, must_wait: bool, timeout_s: float) -> None:
-    """Start the services of the compose file that are stopped or have finished."""
+    """Start the file's services that are stopped or have ended."""
     wait = Wait(detach and not must_wait, quiet, timeout_s, until="working" if must_wait else "started")
     short.change_project("start", services, chosen_project(), wait, as_compose=True)
 
@@ -40,14 +40,14 @@ def start_(services: tuple[str, ...], detach: bool, quiet: bool, must_wait: bool
 @variant(short.restart, without=["timeout_s"])
 @wait_timeout_option
 def restart_(**arguments: Any) -> None:
-    """Replace the tasks of the compose file's services, a few at a time."""
+    """Replace the tasks of the file's services, a few at a time."""
     call(short.restart, **arguments, as_compose=True)
 
 
 @variant(short.scale, without=["timeout_s"])
 @wait_timeout_option
 def scale_(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Scale services of the compose project, and return when the new replicas have started."""
+    """Scale services, and return when the new replicas have started."""
     wait = Wait(detach, quiet, timeout_s, until="started")
     change_services("scale", dict(parse_targets(targets)), wait, stack=chosen_project().stack())
 
@@ -81,7 +81,7 @@ def unpause_(services: tuple[str, ...]) -> None:
 @click.option("--stop", "-s", "stops", is_flag=True, help="Stop the services first.")
 @click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Warn that anonymous volumes with data stay.")
 def rm_(services: tuple[str, ...], force: bool, stops: bool, with_volumes: bool) -> None:
-    """Remove the services of the compose file that are stopped or have ended.
+    """Remove the file's services that are stopped or have ended.
 
     Their volumes stay, and so does a service that another one needs to start again.
     """

@@ -22,8 +22,13 @@ down_ = _same(down)
 port_ = _same(project_running.port)
 build_ = _same(project_images.build)
 pull_ = _same(project_images.pull)
-push_ = _same(project_images.push)
 ls_ = _same(ls)
+
+
+@variant(project_images.push)
+def push_(**arguments: Any) -> None:
+    """Push the project's built images to their registries."""
+    call(project_images.push, **arguments)
 
 
 @variant(config)
