@@ -4,6 +4,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.control_pb2 import UpdateServiceRequest
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_common import share_problems
@@ -229,8 +230,12 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
     state = service.update_status.state
     if state in _RESUMED:
         raise RefusedError(
-            f"The update of {service.spec.annotations.name} is paused, so its tasks are not of one version; resume it "
-            "or roll it back before a restart, with 'swarm-cli service resume' or 'swarm-cli service rollback'."
+            f"The update of {service.spec.annotations.name} is paused, so its tasks are not of one version",
+            Remedy(
+                action="Resume it or roll it back before a restart.",
+                cli=f"resume it or roll it back before a restart, with 'swarm-cli service resume {name_of(service)}' "
+                f"or 'swarm-cli service rollback {name_of(service)}'",
+            ),
         )
     changed.restart_asked_at.CopyFrom(at)
     changed.ClearField("spares_dependents")

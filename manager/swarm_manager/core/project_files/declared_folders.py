@@ -9,7 +9,7 @@ from swarm_api.spec._sent_files import SentFiles
 from swarm_api.spec.project_folders import folder_of_mount
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
-from swarm_api.types_pb2 import Checkout
+from swarm_api.types_pb2 import Checkout, Remedy
 
 from swarm_manager.core.data.copies import folder_copies_by_age
 from swarm_manager.core.data.project_folders import has_volume
@@ -42,8 +42,11 @@ def _require_files(draft: Draft, folder: SentFolder, listed: SentFiles) -> None:
     is_empty = not listed.files and not any(item.is_data for item in listed.facts.left_out)
     if is_empty and _has_deployed_files(draft, folder) and "" not in draft.take_overwrites(targets):
         raise FolderError(
-            f"In this checkout {path} is empty, and its mount has 'x-files: checkout', so nothing was changed; build "
-            f"it, or remove all deployed files with --overwrite-files={targets[0]}."
+            f"In this checkout {path} is empty, and its mount has 'x-files: checkout', so nothing was changed",
+            Remedy(
+                action="Build it, or have the deployed files at its target overwritten.",
+                cli=f"build it, or remove all deployed files with --overwrite-files={targets[0]}",
+            ),
         )
 
 
