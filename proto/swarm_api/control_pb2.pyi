@@ -5170,6 +5170,7 @@ class SentFolder(_message.Message):
     NODE_PATH_FIELD_NUMBER: _builtins.int
     PARTIAL_MOUNTS_FIELD_NUMBER: _builtins.int
     UPLOAD_ID_FIELD_NUMBER: _builtins.int
+    IS_UPLOAD_WAITING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """that of the volume which would stand for it"""
     node_path: _builtins.str
@@ -5178,6 +5179,8 @@ class SentFolder(_message.Message):
     """
     upload_id: _builtins.str
     """a new id, once the client has carried out the `FolderUpload` of this deploy"""
+    is_upload_waiting: _builtins.bool
+    """only with `x-files`: that order had `replaces`"""
     @_builtins.property
     def places(self) -> _containers.RepeatedCompositeFieldContainer[Global___SentFolder.Place]: ...
     @_builtins.property
@@ -5195,12 +5198,15 @@ class SentFolder(_message.Message):
         node_path: _builtins.str = ...,
         partial_mounts: _abc.Iterable[Global___FolderMount] | None = ...,
         upload_id: _builtins.str = ...,
+        is_upload_waiting: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting", "is_upload_waiting", b"is_upload_waiting", "listing", b"listing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places", "upload_id", b"upload_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting", "is_upload_waiting", b"is_upload_waiting", "listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places", "upload_id", b"upload_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_upload_waiting: _TypeAlias = _typing.Literal["is_upload_waiting"]  # noqa: Y015
+    _WhichOneofArgType__is_upload_waiting: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_upload_waiting) -> _WhichOneofReturnType__is_upload_waiting | None: ...
 
 Global___SentFolder: _TypeAlias = SentFolder  # noqa: Y015
 

@@ -30,6 +30,7 @@ NEW_FEATURES: dict[str, str] = {
     "Checkout.files": "The key 'x-files'",
     "Upload.is_partial": "The key 'x-files'",
     "Place.takes_any_node": "The key 'x-files'",
+    "SentFolder.is_upload_waiting": "The key 'x-files'",
     "Mount.is_shared": "The key 'x-files'",
 }
 

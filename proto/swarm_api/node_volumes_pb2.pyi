@@ -451,6 +451,7 @@ class PreviewFilesResponse(_message.Message):
     REPLACED_IGNORED_FIELD_NUMBER: _builtins.int
     REMOVED_IGNORED_FIELD_NUMBER: _builtins.int
     REPLACED_WRITES_FIELD_NUMBER: _builtins.int
+    MISSING_UPLOADS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
@@ -477,6 +478,10 @@ class PreviewFilesResponse(_message.Message):
     def replaced_writes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """a container has changed them"""
 
+    @_builtins.property
+    def missing_uploads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """the paths of the release's uploads that the node neither has nor keeps"""
+
     def __init__(
         self,
         *,
@@ -488,10 +493,11 @@ class PreviewFilesResponse(_message.Message):
         replaced_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
         removed_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
         replaced_writes: _abc.Iterable[_builtins.bytes] | None = ...,
+        missing_uploads: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "removed_ignored", b"removed_ignored", "replaced_ignored", b"replaced_ignored", "replaced_writes", b"replaced_writes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "missing_uploads", b"missing_uploads", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "removed_ignored", b"removed_ignored", "replaced_ignored", b"replaced_ignored", "replaced_writes", b"replaced_writes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

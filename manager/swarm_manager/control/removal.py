@@ -26,7 +26,7 @@ from swarm_api.kinds import (
     name_of,
 )
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.objects_pb2 import Service
 from swarm_api.spec.archives import is_part
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.stack_parts import StackRemoval
@@ -51,6 +51,7 @@ from swarm_manager.core.project_files.deployed_folders import (
     kept_folders,
     stack_configs,
 )
+from swarm_manager.core.project_files.uploads import is_unused_upload
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -129,7 +130,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     elif request.remove_volumes and not request.services:
         response.changes.extend(_remove_sent_files(view, changes, name))
     for volume, reason in removal.volumes(visible(view, VOLUME)):
-        is_sent = not request.services and _is_unused_upload(volume)
+        is_sent = not request.services and is_unused_upload(volume)
         if reason and not is_sent:
             response.changes.append(_kept(volume, reason))
             continue
@@ -139,11 +140,6 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
         except RefusedError as error:
             response.errors.append(str(error))
     return response
-
-
-def _is_unused_upload(volume: Volume) -> bool:
-    """Say whether an upload made the volume, its deploy never came, and no task has had it in another way."""
-    return bool(volume.data) and all(copy.awaits_deploy and not copy.users for copy in volume.data)
 
 
 def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:

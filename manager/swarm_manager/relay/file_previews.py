@@ -25,7 +25,7 @@ from swarm_manager.core.project_files.draft import WrittenRelease
 from swarm_manager.core.project_files.restored import restored_releases
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, next_answer, parsed, why_lost
-from swarm_manager.errors import ManagerError
+from swarm_manager.errors import ManagerError, RefusedError
 from swarm_manager.rpc.authorization import grants
 
 _ANSWER_TIMEOUT_S = 3.0
@@ -52,11 +52,21 @@ class FilePreviewer:
         )
 
     async def preview_rollback(self, view: View, prepared: Prepared[DeployStackRequest]) -> None:
-        """Ask for the folders in which a rollback may replace what containers have written."""
+        """Ask for the folders in which a rollback may replace what containers have written. Raises RefusedError."""
         releases = restored_releases(view, prepared.request)
-        await self._preview(view, [release for release in releases if release.files.follows_checkout], prepared)
+        of_checkout = [release for release in releases if release.files.follows_checkout]
+        for release, answer in await self._preview(view, of_checkout, prepared):
+            if answer.missing_uploads:
+                paths = sentences.names(release.mounts[0].mount.target, _paths(release, answer.missing_uploads))
+                raise RefusedError(
+                    f"The node no longer has the large files that this revision had at {paths}, so nothing was "
+                    "changed; deploy a checkout of that version instead."
+                )
 
-    async def _preview(self, view: View, releases: list[WrittenRelease], prepared: Prepared[Any]) -> None:
+    async def _preview(
+        self, view: View, releases: list[WrittenRelease], prepared: Prepared[Any]
+    ) -> list[tuple[WrittenRelease, PreviewFilesResponse]]:
+        """Add the warnings and notes, and return the answers."""
         asked = [(release, *copy) for release in releases for copy in _copies(view, release.folder)]
         answers = await asyncio.gather(*(self._ask(view, *question) for question in asked))
         warnings: list[str] = []
@@ -79,6 +89,7 @@ class FilePreviewer:
         held_back += map(not_applied, unapplied.values())
         prepared.warnings += dict.fromkeys([*held_back, *warnings])
         prepared.held_back += dict.fromkeys(held_back)
+        return [(release, answer) for (release, *_), answer in zip(asked, answers, strict=True) if answer]
 
     async def _ask(self, view: View, release: WrittenRelease, volume: str, node_id: str) -> PreviewFilesResponse | None:
         if why_lost(view, node_id) is not None:

@@ -26,6 +26,8 @@ def upload_folder(client: Client, stack: str, folder: SentFolder, order: FolderU
     """Send all of the data or none, and note that in `folder`. Raises ComposeError and the client's errors."""
     folder.upload_id = new_id()
     upload_id = folder.upload_id if order.replaces else ""
+    if order.replaces and folder.listing.checkout.files:
+        folder.is_upload_waiting = True
     request = RestoreVolumeRequest(volume=order.volume, node=order.node, upload_id=upload_id, upload_for_stack=stack)
     try:
         _send(client, _Reader(folder, order), request, progress)

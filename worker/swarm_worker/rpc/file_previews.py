@@ -45,9 +45,11 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
         written = WrittenFolder(folder, listed, sent)
         decided = written.plan(request.overwrite)
         sortings, uploaded = UploadedFiles(folder).preview(listed, sent) if sent.follows_checkout else ([], {})
+        out_of_reach = UploadedFiles(folder).out_of_reach(listed, sent) if sent.follows_checkout else []
     replaced_writes = set(decided.replaced_writes)
     response = PreviewFilesResponse(not_applied=map(os.fsencode, decided.not_applied))
     response.databases.extend(map(os.fsencode, decided.databases))
+    response.missing_uploads.extend(map(os.fsencode, out_of_reach))
     for path, fate in decided.fates.items():
         found = written.before[path].digest if fate is Fate.KEPT else decided.found.get(path, ABSENT)
         if found in (ABSENT, FOLDER) or is_of_git(path) or (sortings and path in uploaded):
@@ -69,5 +71,6 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
         removed = [path for path in sorting.removed if path not in sent.entries]
         response.removed_ignored.extend(map(os.fsencode, removed[:_MAX_UPLOADED_NAMES]))
         response.replaced_writes.extend(map(os.fsencode, sorting.replaced_writes[:_MAX_UPLOADED_NAMES]))
+        response.not_applied.extend(map(os.fsencode, sorting.blocked[:_MAX_UPLOADED_NAMES]))
         response.databases.extend(map(os.fsencode, sorting.databases[:_MAX_UPLOADED_NAMES]))
     return response

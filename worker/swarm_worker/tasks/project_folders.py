@@ -130,7 +130,7 @@ class _Volume:
             not_applied = self._merge(listed, sent) if self._has_turn(listed) else []
         if not self._task.spec.one_off:
             listed.services[self._service] = self._release
-        listed.mount_points = sorted({*listed.mount_points, *self._make_mount_points()})
+        listed.mount_points = sorted({*listed.mount_points, *self._make_mount_points(sent)})
         if listed != sent_list.read_list(folder):
             sent_list.write_list(folder, listed, is_inside=not sent_list.is_untouched(folder))
         self._make_files_to_mount_on()
@@ -184,12 +184,12 @@ class _Volume:
             listed.version = self._task.spec_version.index
         return not_applied
 
-    def _make_mount_points(self) -> Iterator[str]:
-        """Make the folders for the mounts inside the volume, which may be read-only. Yield the keys of the files."""
+    def _make_mount_points(self, sent: SentFiles) -> Iterator[str]:
+        """Make the folders for the mounts inside the volume, which may be read-only. Yield the keys for the list."""
         for path, is_folder in self._is_folder_at.items():
             with suppress(OSError):
                 self._files.make_folder(path if is_folder else posixpath.dirname(path))
-                if not is_folder:
+                if not is_folder or sent.facts.files:  # a task of another service must leave the folder in place
                     yield key_of(path)
 
     def _make_files_to_mount_on(self) -> None:

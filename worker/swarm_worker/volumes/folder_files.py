@@ -25,6 +25,7 @@ from swarm_worker.volumes.staging import sync_file_system
 OBSTACLES = frozenset({errno.ENOTDIR, errno.EISDIR, errno.ENOTEMPTY, errno.EEXIST, errno.ELOOP, errno.EBUSY})
 _OTHER = "other"  # the digest of what no deploy can have sent
 _PARTIAL = ".raftswarm-partial"
+_BLOCK_BYTES = 2**20
 _MAX_SINGLE_SYNCS = 50  # one call for the file system is faster for more, but waits for all other programs' writes
 _FOR_READING = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _AS_FOLDER = os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY
@@ -108,6 +109,29 @@ class FolderFiles:
                     if kind in (stat.S_IFREG, stat.S_IFLNK):
                         yield path
 
+    def folders(self) -> list[str]:
+        """Return the paths of all folders."""
+        found = ((path, self.status(path)) for path, *_ in entries(self._root, lambda _: True))
+        return [path for path, status in found if status and stat.S_ISDIR(status.st_mode)]
+
+    def is_same_in(self, other: "FolderFiles", path: str) -> bool:
+        """Say whether another tree has the same file or link at the path, with the same mode."""
+        mine, theirs = self.status(path), other.status(path)
+        if not (mine and theirs) or (mine.st_mode, mine.st_size) != (theirs.st_mode, theirs.st_size):
+            return False
+        if not stat.S_ISREG(mine.st_mode):
+            return self.digest(path) == other.digest(path)
+        with (
+            suppress(OSError),
+            self._parent_of(path) as (parent, name),
+            other._parent_of(path) as (other_parent, _),
+            opened(name, _FOR_READING, parent) as one,
+            opened(name, _FOR_READING, other_parent) as two,
+        ):
+            offsets = range(0, mine.st_size, _BLOCK_BYTES)
+            return all(os.pread(one, _BLOCK_BYTES, at) == os.pread(two, _BLOCK_BYTES, at) for at in offsets)
+        return False
+
     def children(self, folder: str) -> list[str]:
         """Return the paths of what lies directly in a folder."""
         with _opened_folder(self._root, folder) as handle:
@@ -159,18 +183,23 @@ class FolderFiles:
                 os.utime(_PARTIAL, ns=(modified_ns, modified_ns), dir_fd=parent, follow_symlinks=False)
             os.rename(_PARTIAL, name, src_dir_fd=parent, dst_dir_fd=parent)
 
+    def remove_bytecode(self, folder: str) -> None:
+        """Remove what Python has made of the files in a folder."""
+        with _opened_folder(self._root, folder) as handle:
+            shutil.rmtree(BYTECODE_FOLDER, dir_fd=handle, ignore_errors=True)
+
     def remove_empty_folder(self, path: str) -> None:
         """Remove a folder that has nothing in it but bytecode."""
-        with _opened_folder(self._root, path) as handle:
-            shutil.rmtree(BYTECODE_FOLDER, dir_fd=handle, ignore_errors=True)
+        self.remove_bytecode(path)
         with self._parent_of(path) as (parent, name):
             os.rmdir(name, dir_fd=parent)
 
-    def move_to(self, other: "FolderFiles", path: str) -> None:
+    def move_to(self, other: "FolderFiles", path: str, *, is_synced: bool = True) -> None:
         """Move what is at the path to the same path of another tree on this file system."""
         with self._parent_of(path) as (parent, name), other._parent_of(path, create=True) as (target, _):
             os.rename(name, name, src_dir_fd=parent, dst_dir_fd=target)
-            os.fsync(target)
+            if is_synced:
+                os.fsync(target)
 
     def sync(self, paths: Collection[str]) -> None:
         """Have these paths on the disk before the list names them: a file that a power cut spoils looks written."""

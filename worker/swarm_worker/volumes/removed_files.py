@@ -4,7 +4,7 @@ The files lie next to those of the volume, so no container serves them, and the 
 """
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -37,14 +37,14 @@ def has_removed_files(folder: Path) -> bool:
     return is_real_folder(home) and any(not path.name.startswith(RECORD_PREFIX) for path in home.iterdir())
 
 
-def new_place(folder: Path, kind: str, sparing: str = "") -> Path:
+def new_place(folder: Path, kind: str, sparing: Container[str] = ()) -> Path:
     """Make a folder for one deploy's files. Overwritten ones stay for good: no one else has what a container wrote."""
     home = removed_files_of(folder)
     home.mkdir(mode=0o700, exist_ok=True)
     place = home / f"{kind}-{datetime.now(UTC):%Y-%m-%dT%H%M%S.%f}"
     if kind in _KEPT_PLACES:
         for old in sorted(home.glob(f"{kind}-*"), reverse=True)[_KEPT_PLACES[kind] - 1 :]:
-            if old.name != sparing:
+            if old.name not in sparing:
                 shutil.rmtree(old)
     place.mkdir()
     sync_folder(home)

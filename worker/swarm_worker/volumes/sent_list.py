@@ -53,7 +53,7 @@ class SentList:
     version: int = 0  #: of the spec that brought them
     files: dict[str, Record] = field(default_factory=dict)
     pending: dict[str, Record] = field(default_factory=dict)  #: what a merge is about to make of these paths
-    mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made
+    mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made; with a key, folders
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
     is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
     ignores_caches: bool = False  #: a client of 0.5 sent the files, and its services spread although they write caches

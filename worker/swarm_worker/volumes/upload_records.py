@@ -8,7 +8,7 @@ import json
 import os
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from functools import cache
 from pathlib import Path
 from stat import S_ISDIR
@@ -42,21 +42,29 @@ def _file_of(folder: Path, uploads: Ids) -> Path:
     return removed_files_of(folder) / f"{RECORD_PREFIX}{key_of(json.dumps(uploads, sort_keys=True))}"
 
 
-def read_record(folder: Path, uploads: Ids) -> Stamps | None:
-    """Return the files that these uploads have brought; None if that is not known."""
-    with suppress(FileNotFoundError, ValueError, AttributeError):
+@dataclass(slots=True)
+class Uploaded:
+    """What the uploads of a volume have brought."""
+
+    paths: list[str] = field(default_factory=list)  #: those of the uploads themselves
+    files: Stamps = field(default_factory=dict)
+
+
+def read_record(folder: Path, uploads: Ids) -> Uploaded | None:
+    """Return what these uploads have brought; None if that is not known."""
+    with suppress(FileNotFoundError, ValueError, AttributeError, LookupError, TypeError):
         stored = json.loads(read_regular(str(_file_of(folder, uploads)), None, _MAX_RECORD_BYTES) or b"")
-        return {str(path): str(stamp) for path, stamp in stored.items()}
+        return Uploaded(list(map(str, stored["paths"])), {path: str(stamp) for path, stamp in stored["files"].items()})
     return None
 
 
-def write_record(folder: Path, uploads: Ids, stamps: Stamps) -> None:
+def write_record(folder: Path, uploads: Ids, uploaded: Uploaded) -> None:
     """Store a record, and delete those to which no rollback can return. Raises OSError."""
     home = removed_files_of(folder)
     home.mkdir(mode=0o700, exist_ok=True)
     for old in sorted(home.glob(f"{RECORD_PREFIX}*"), key=lambda file: file.lstat().st_mtime_ns)[:-KEPT_REMOVALS]:
         old.unlink()
-    write_private(_file_of(folder, uploads), json.dumps(stamps).encode())
+    write_private(_file_of(folder, uploads), json.dumps(asdict(uploaded)).encode())
 
 
 def has_record(folder: Path) -> bool:
@@ -68,7 +76,9 @@ def has_record(folder: Path) -> bool:
 class Sorting:
     """What becomes of a volume's files when an upload replaces only those of the checkout."""
 
-    staying: list[str] = field(default_factory=list)
+    leaving: set[str] = field(default_factory=set)  #: no other file of the volume is touched
+    arriving: set[str] = field(default_factory=set)
+    blocked: list[str] = field(default_factory=list)  #: the upload has a file where containers have filled a folder
     removed: list[str] = field(default_factory=list)  #: the upload lacks them
     replaced_writes: list[str] = field(default_factory=list)  #: a container has changed them
     databases: list[str] = field(default_factory=list)  #: they stay, although the upload has changed them
@@ -88,18 +98,39 @@ def sort_files(volume: FolderFiles, present: Stamps, known: Stamps, new: Stamps,
     written = {path for path in present if not is_as_it_came(path)}
     live, unused_journals = _databases_among(volume, written, present)
     new_folders = {folder for path in new for folder in parents_of(path)}
-    sorting = Sorting(staying=sorted(live), databases=sorted(path for path in live if new.get(path) != known.get(path)))
+    sorting = Sorting(databases=sorted(path for path in live if new.get(path) != known.get(path)))
     for path in sorted(present.keys() - live - unused_journals):
         is_of_checkout = path in known or path in new or path in new_folders or bool(sent_digest(path))
         if path not in written:
+            sorting.leaving.add(path)
             sorting.removed += [] if path in new else [path]
-        elif not is_of_checkout or (path in new and new[path] == known.get(path)):
-            sorting.staying.append(path)
-        else:
+        elif is_of_checkout and not (path in new and new[path] == known.get(path)):
+            sorting.leaving.add(path)
             sorting.replaced_writes.append(path)
-    # A file of the upload cannot take the place of a folder that stays.
-    sorting.staying += {folder for path in sorting.staying for folder in parents_of(path) if folder in new}
+    staying_folders = {folder for path in present.keys() - sorting.leaving for folder in parents_of(path)}
+    sorting.blocked = sorted(staying_folders & new.keys())
+    changed = {path for path in new if path not in present and new[path] != known.get(path)}
+    sorting.arriving = (changed | (sorting.leaving & new.keys())) - live - staying_folders
     return sorting
+
+
+def spare_same_files(sorting: Sorting, volume: FolderFiles, source: FolderFiles) -> None:
+    """Leave the files in place that the source has too, since a container may have them open."""
+    both = sorting.leaving & sorting.arriving
+    alike = (path for path in both if stamps_of(volume, [path]) == stamps_of(source, [path]))
+    same = {path for path in alike if volume.is_same_in(source, path)}
+    sorting.leaving -= same
+    sorting.arriving -= same
+    # A database and its journals only go together.
+    is_database = cache(lambda path: any(files.digest(path).startswith(SQLITE) for files in (volume, source)))
+    moving = sorting.leaving | sorting.arriving
+    named = {path.rpartition("-")[0] if path.endswith(JOURNAL_ENDINGS) else path for path in moving}
+    for database in named:
+        members = [database + ending for ending in ("", *JOURNAL_ENDINGS)]
+        others = [path for path in members if path not in moving and volume.status(path)]
+        if others and is_database(database):
+            sorting.leaving.update(others)
+            sorting.arriving.update(path for path in others if source.status(path))
 
 
 def _databases_among(

@@ -6,15 +6,17 @@ new ones in. A note says how far it is, so that the next task finishes one that 
 When an earlier release returns, the exchanges since are undone, the latest first. For that, each one puts the note of
 the one before among the files that it sets aside. An exchange stays if a container has changed one of its files.
 
-With `x-files: checkout` an upload is partial: the files that only containers have made stay (`upload_records.py`).
+With `x-files: checkout` an upload is partial: it moves only the files that the checkout has changed
+(`upload_records.py`, `partial_exchange.py`). Its undoing leaves a note too, so that a later release can return.
 """
 
 import json
 import os
 import re
 import shutil
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from stat import S_ISDIR
 
@@ -29,10 +31,13 @@ from swarm_api.spec._sent_files import (
     SentFiles,
     database_of,
     is_within,
+    stamp_of,
 )
+from swarm_api.types_pb2 import Checkout
 
 from swarm_worker.volumes.folder_files import FolderFiles, read_regular
 from swarm_worker.volumes.own_entries import is_real_folder
+from swarm_worker.volumes.partial_exchange import bring_in, take_out
 from swarm_worker.volumes.removed_files import (
     KEPT_REMOVALS,
     OVERWRITTEN,
@@ -48,9 +53,11 @@ from swarm_worker.volumes.upload_records import (
     Ids,
     Sorting,
     Stamps,
+    Uploaded,
     has_record,
     read_record,
     sort_files,
+    spare_same_files,
     stamps_of,
     write_record,
 )
@@ -59,6 +66,7 @@ from swarm_worker.volumes.written_folder import merging
 _NOTE = "exchange.json"
 _PLACE = re.compile(r"[a-z]+-[\w.-]+")
 _MAX_NOTE_BYTES = 2**30
+_UNDONE = "undone"  # the id of what a path has after its first upload was undone
 
 
 @dataclass
@@ -75,6 +83,7 @@ class _Exchange:
     is_undo: bool = False
     is_emptied: bool = False
     files: dict[str, str] | None = None  #: the stamp of each new file, once all are in the volume
+    moves: dict[str, list[str]] | None = None  #: of a partial one: `leaving`, `emptied`, `arriving` and `blocked`
 
 
 def keep_upload(staging: Staging, upload_id: str) -> None:
@@ -100,7 +109,7 @@ class UploadedFiles:
         self._folder = folder
         self._files = FolderFiles(folder)
         self._home = removed_files_of(folder)
-        self._last = self._read_note()
+        self._last = _read_note(self._home / _NOTE)
 
     def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Collection[str]) -> list[str]:
         """Give the volume this release's uploads, and update its list. Return the paths of those that it lacks."""
@@ -109,23 +118,83 @@ class UploadedFiles:
         _check_paths(list(due))
         if due and self._last is None and not (listed.release or listed.is_loaded or any(due.values())):
             self._note_first_upload(sent, mount_points)
-        for upload_id in self._waiting(listed, sent):
-            (self._home / _place_of(upload_id)).mkdir(mode=0o700, parents=True, exist_ok=True)  # for an empty one
-            self._take(upload_id, listed, sent, mount_points)
+        self._take_waiting(listed, sent, mount_points)
         while self._last and _came_after(self._last, release, due) and self._can_undo(self._last, sent):
-            self._undo(self._last, sent)
+            self._reverse(self._last, listed, sent)
+        if sent.follows_checkout:
+            for undo in self._way_forward(self._uploads(listed), due) or ():
+                self._reverse(undo, listed, sent)
+            sent = self._with_gone_uploads(listed, sent)
+            self._take_waiting(listed, sent, mount_points)
         if self._last:
             self._forget_emptied(listed, sent)
             listed.uploads = self._last.uploads
-        return [path for path in due if _ids(listed.uploads, path)[-1] != due[path]]
+        return [*_lacking(listed.uploads, due), *(self._blocked() if sent.follows_checkout else ())]
 
     def preview(self, listed: SentList, sent: SentFiles) -> tuple[list[Sorting], Stamps]:
         """Return what the release's uploads or their return would do, and the files that earlier ones have brought."""
-        sortings = [self._sort(upload_id, listed, sent, ()) for upload_id in self._waiting(listed, sent)]
+        whole = self._with_gone_uploads(listed, sent)
+        sortings = [self._sort(upload_id, listed, whole, ()) for upload_id in self._waiting(listed, whole)]
+        if way := self._way_to(listed, sent):
+            sortings.append(self._sort_for_reversal(way))
+        return sortings, self._known(listed).files
+
+    def out_of_reach(self, listed: SentList, sent: SentFiles) -> list[str]:
+        """Return the paths at which an earlier release has uploads that the node can no longer bring back."""
+        way = self._way_to(listed, sent)
         due = {path: upload.id for path, upload in sent.uploads.items()}
-        if self._last and not self._last.is_undo and _names_earlier_upload(self._last, due):
-            sortings.append(self._sort_for_undo(self._last))
-        return sortings, self._known_files(listed)
+        waiting = self._waiting(listed, sent)
+        lacking = _lacking(way[-1].earlier_uploads if way else self._uploads(listed), due)
+        return [path for path in lacking if due[path] not in waiting]
+
+    def _way_to(self, listed: SentList, sent: SentFiles) -> list[_Exchange]:
+        """Return the exchanges that `apply` would reverse for the release's uploads."""
+        due = {path: upload.id for path, upload in sent.uploads.items()}
+        way: list[_Exchange] = []
+        done = self._last
+        while done and not done.is_undo and _names_earlier_upload(done, due) and self._can_undo(done, sent):
+            if done in way:
+                raise ValueError(f"its {_NOTE} is damaged")
+            way.append(done)
+            done = _read_note(self._home / done.target / LIST_NAME)
+        return way + (self._way_forward(way[-1].earlier_uploads if way else self._uploads(listed), due) or [])
+
+    def _way_forward(self, uploads: Ids, due: dict[str, str]) -> list[_Exchange] | None:
+        """Return the undoings whose reversal leads from these uploads to the due ones; None if there are none."""
+
+        def search(state: Ids, undos: list[_Exchange]) -> list[_Exchange] | None:
+            if not _lacking(state, due):
+                return []
+            for undo in (undo for undo in undos if undo.uploads == state):
+                if (rest := search(undo.earlier_uploads, [one for one in undos if one is not undo])) is not None:
+                    return [undo, *rest]
+            return None
+
+        return search(uploads, list(self._undos())) if _lacking(uploads, due) else []
+
+    def _undos(self) -> Iterator[_Exchange]:
+        for place in sorted(filter(is_real_folder, self._home.glob("*-*")), reverse=True):
+            if (note := _read_note(place / LIST_NAME)) and note.is_undo and note.target == place.name:
+                yield note
+
+    def _with_gone_uploads(self, listed: SentList, sent: SentFiles) -> SentFiles:
+        """Add an empty upload for each one that the release does not know of, as after `down --volumes`."""
+        facts, of_release = Checkout(), {*sent.uploads, *sent.left_out}
+        facts.CopyFrom(sent.facts)
+        paths = [] if facts.is_edit else self._known(listed).paths
+        _check_paths(paths)
+        for path in (path for path in paths if not is_within(path, of_release)):
+            upload_id = stamp_of([(path, _ids(self._uploads(listed), path))])
+            facts.uploads.add(path=os.fsencode(path), id=upload_id, is_partial=True)
+        return SentFiles(sent.entries, facts)
+
+    def _take_waiting(self, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> None:
+        for upload_id in self._waiting(listed, sent):
+            (self._home / _place_of(upload_id)).mkdir(mode=0o700, parents=True, exist_ok=True)  # for an empty one
+            self._take(upload_id, listed, sent, mount_points)
+
+    def _blocked(self) -> list[str]:
+        return self._last.moves["blocked"] if self._last and self._last.moves else []
 
     def _waiting(self, listed: SentList, sent: SentFiles) -> list[str]:
         """Return the ids of the uploads to take. Empty ones come first: they make room for the others."""
@@ -137,22 +206,22 @@ class UploadedFiles:
     def _uploads(self, listed: SentList) -> Ids:
         return self._last.uploads if self._last else listed.uploads
 
-    def _known_files(self, listed: SentList) -> Stamps:
+    def _known(self, listed: SentList) -> Uploaded:
         """Release 0.6 has recorded only the files of its latest exchange."""
         known = read_record(self._folder, self._uploads(listed))
         if known is None and self._last and not self._last.is_undo:
-            known = self._last.files
-        return known or {}
+            known = Uploaded(files=self._last.files or {})
+        return known or Uploaded()
 
     def _sort(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> Sorting:
         """Decide for the paths at which an upload is partial."""
         paths = self._with_journals(
             [path for path, one in sent.uploads.items() if one.id == upload_id and one.is_partial]
         )
-        known = self._known_files(listed)
-        apart = set(_staying(paths, sent, mount_points, known))
-        present = {path: stamp for path, stamp in stamps_of(self._files, paths).items() if not is_within(path, apart)}
-        new = stamps_of(FolderFiles(self._home / _place_of(upload_id)), paths)
+        known = self._known(listed).files
+        apart = {*_staying(paths, sent, mount_points, known), *_spared_by_empty(upload_id, sent)}
+        present = _without(stamps_of(self._files, paths), apart)
+        new = _without(stamps_of(FolderFiles(self._home / _place_of(upload_id)), paths), apart)
         return sort_files(self._files, present, known, new, listed)
 
     def _with_journals(self, named: list[str]) -> list[str]:
@@ -173,35 +242,77 @@ class UploadedFiles:
         if exchange is None:
             return
         if not exchange.is_emptied:
-            self._move(exchange, self._files, self._place(exchange.target))
+            self._move_out(exchange)
             exchange.is_emptied = True
             self._write_note(exchange)
         if exchange.files is None:
-            self._move(exchange, self._place(exchange.source), self._files)
-            exchange.files = self._present_files(exchange)
+            exchange.files = self._move_in(exchange)
+            if exchange.is_undo and exchange.moves:
+                write_private(self._home / exchange.target / LIST_NAME, _encoded(exchange))
             self._write_note(exchange)
         source = self._home / exchange.source
-        if not exchange.is_undo:
-            shutil.rmtree(source, ignore_errors=True)
-        elif is_real_folder(source) and is_there(source / LIST_NAME):
+        if not is_real_folder(source):
+            return
+        if exchange.is_undo and is_there(source / LIST_NAME):
             (source / LIST_NAME).rename(self._home / _NOTE)
-            self._last = self._read_note()
+            self._last = _read_note(self._home / _NOTE)
+        elif exchange.moves:
+            (source / LIST_NAME).unlink(missing_ok=True)
+        # An emptied set must not count among those that are kept.
+        if source.match("upload-*") or (exchange.moves and not stamps_of(FolderFiles(source), [""])):
+            shutil.rmtree(source, ignore_errors=True)
+
+    def _move_out(self, exchange: _Exchange) -> None:
+        if exchange.moves:
+            take_out(self._files, self._place(exchange.target), exchange.moves["leaving"], exchange.moves["emptied"])
+        else:
+            self._move(exchange, self._files, self._place(exchange.target))
+
+    def _move_in(self, exchange: _Exchange) -> Stamps:
+        """Return the stamps of the new files."""
+        if not exchange.moves:
+            self._move(exchange, self._place(exchange.source), self._files)
+            return self._present_files(exchange)
+        rescue = cache(lambda: FolderFiles(new_place(self._folder, OVERWRITTEN)))
+        blocked = bring_in(self._place(exchange.source), self._files, exchange.moves["arriving"], rescue)
+        exchange.moves["blocked"] += blocked
+        known = read_record(self._folder, exchange.uploads)
+        if known and blocked:  # otherwise they would look deleted by a container
+            write_record(self._folder, exchange.uploads, Uploaded(known.paths, _without(known.files, set(blocked))))
+        return stamps_of(self._files, set(exchange.moves["arriving"]) - set(blocked))
+
+    def _moves(self, sorting: Sorting, paths: list[str], source: str, listed: SentList) -> dict[str, list[str]]:
+        """Return what a partial exchange is to do."""
+        new = self._place(source)
+        spare_same_files(sorting, self._files, new)
+        around = {folder for path in sorting.leaving for folder in parents_of(path)} - {"", *new.folders()}
+        emptied = (
+            folder for folder in around if is_within(folder, paths) and key_of(folder) not in listed.mount_points
+        )
+        return {
+            "leaving": sorted(sorting.leaving),
+            "emptied": sorted(emptied),
+            "arriving": sorted(sorting.arriving),
+            "blocked": [*sorting.blocked, *(path for path in self._blocked() if not is_within(path, paths))],
+        }
 
     def _note_first_upload(self, sent: SentFiles, mount_points: Collection[str]) -> None:
         """Record the volume's first files. They are an exchange for none, if the folder was small enough before."""
         if not has_record(self._folder):
-            write_record(self._folder, {}, stamps_of(self._files, sent.uploads))
+            write_record(self._folder, {}, Uploaded(list(sent.uploads), stamps_of(self._files, sent.uploads)))
         if paths := [path for path, upload in sent.uploads.items() if upload.follows_sent_files]:
             target = new_place(self._folder, REMOVED).name
             exchange = _Exchange(paths, _staying(paths, sent, mount_points), _place_of(""), target, {}, is_emptied=True)
             exchange.earlier_release = sent.facts.predecessor
+            if sent.follows_checkout:
+                exchange.earlier_uploads = {key_of(path): [_UNDONE] for path in paths}
             exchange.files = self._present_files(exchange)
             self._write_note(exchange)
 
     def _take(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> None:
         named = [path for path, upload in sent.uploads.items() if upload.id == upload_id]
         paths, earlier, last = self._with_journals(named), self._uploads(listed), self._last
-        known, sorting = self._known_files(listed), self._sort(upload_id, listed, sent, mount_points)
+        known, sorting = self._known(listed), self._sort(upload_id, listed, sent, mount_points)
         is_partial = all(sent.uploads[path].is_partial for path in named)
         if is_partial:
             kind = REPLACED if sorting.replaced_writes else SUPERSEDED
@@ -209,9 +320,10 @@ class UploadedFiles:
             kind = REMOVED  # otherwise each build of a large folder would stay on the disk for good
         else:
             kind = OVERWRITTEN
+        staying = _staying(paths, sent, mount_points, known.files if is_partial else ())
         exchange = _Exchange(
             paths=paths,
-            staying=[*_staying(paths, sent, mount_points, known if is_partial else ()), *sorting.staying],
+            staying=[*staying, *_spared_by_empty(upload_id, sent)],
             source=_place_of(upload_id),
             target=new_place(self._folder, kind).name,
             uploads=earlier | {key_of(path): [*_ids(earlier, path), upload_id][-KEPT_REMOVALS:] for path in named},
@@ -220,9 +332,40 @@ class UploadedFiles:
         )
         for path in paths:
             self._give_owner(self._place(exchange.source), path)
-        elsewhere = {path: stamp for path, stamp in known.items() if not is_within(path, paths)}
-        write_record(self._folder, exchange.uploads, elsewhere | stamps_of(self._place(exchange.source), paths))
-        if last and not last.is_undo:
+        if any(sent.uploads[path].is_partial for path in named):
+            self._add_whole_paths(sorting, exchange, sent)
+            exchange.moves = self._moves(sorting, paths, exchange.source, listed)
+        elif sent.facts.files:
+            exchange.staying += self._holding_mount_points(listed)
+        write_record(self._folder, exchange.uploads, self._known_after(exchange, known, sent, sorting.blocked))
+        self._begin(exchange)
+
+    def _add_whole_paths(self, sorting: Sorting, exchange: _Exchange, sent: SentFiles) -> None:
+        """Add all files at the paths that the user has asked to overwrite in the same upload."""
+        asked = [path for path in exchange.paths if path in sent.uploads and not sent.uploads[path].is_partial]
+        paths, apart = self._with_journals(asked), set(exchange.staying)
+        sorting.leaving.update(_without(stamps_of(self._files, paths), apart))
+        sorting.arriving.update(_without(stamps_of(self._place(exchange.source), paths), apart))
+
+    def _holding_mount_points(self, listed: SentList) -> list[str]:
+        """Return a path in each folder on which any service has a mount. While that stays, so does the folder."""
+        keys = set(listed.mount_points)
+        return [f"{folder}/{LIST_NAME}" for folder in (self._files.folders() if keys else ()) if key_of(folder) in keys]
+
+    def _known_after(self, exchange: _Exchange, known: Uploaded, sent: SentFiles, blocked: list[str]) -> Uploaded:
+        apart = set(exchange.staying)
+
+        def is_untouched(path: str) -> bool:
+            return not is_within(path, exchange.paths) or is_within(path, apart)
+
+        brought = _without(stamps_of(self._place(exchange.source), exchange.paths), {*apart, *blocked})
+        filled = (path for path, upload in sent.uploads.items() if upload.stamp and path in exchange.paths)
+        files = {path: stamp for path, stamp in known.files.items() if is_untouched(path)}
+        others = set(filter(is_untouched, known.paths)) - set(exchange.paths)
+        return Uploaded(sorted({*others, *filled}), files | brought)
+
+    def _begin(self, exchange: _Exchange) -> None:
+        if self._last and not (self._last.is_undo or exchange.is_undo):
             (self._home / exchange.target / LIST_NAME).hardlink_to(self._home / _NOTE)
         self._write_note(exchange)
         self.finish()
@@ -236,29 +379,37 @@ class UploadedFiles:
         has_new_journal = any(database_of(path, brought.__contains__) for path in present.keys() - brought.keys())
         return brought.items() <= present.items() and not has_new_journal
 
-    def _undo(self, done: _Exchange, sent: SentFiles) -> None:
-        if sent.follows_checkout:
-            sorting = self._sort_for_undo(done)
-            kept, kind = sorting.staying, REPLACED if sorting.replaced_writes else SUPERSEDED
+    def _reverse(self, done: _Exchange, listed: SentList, sent: SentFiles) -> None:
+        """Undo the latest exchange, or take back an undoing."""
+        undo = _Exchange(done.paths, done.staying, done.target, "", done.earlier_uploads, is_undo=not done.is_undo)
+        if sent.follows_checkout or done.moves:
+            sorting = self._sort_for_reversal([done])
+            undo.moves = self._moves(sorting, done.paths, done.target, listed)
+            undo.earlier_uploads, undo.earlier_release = done.uploads, done.earlier_release
+            # The new set takes the place of the one that returns, and the next step may need any other.
+            others = {place.name for place in self._home.iterdir()}
+            undo.target = new_place(self._folder, REPLACED if sorting.replaced_writes else SUPERSEDED, others).name
         else:
-            kept, kind = list(self._present_files(done).keys() - (done.files or {}).keys()), REMOVED
-        target = new_place(self._folder, kind, sparing=done.target).name
-        staying = [*done.staying, *kept]
-        self._write_note(_Exchange(done.paths, staying, done.target, target, done.earlier_uploads, is_undo=True))
-        self.finish()
+            undo.staying = [*done.staying, *(self._present_files(done).keys() - (done.files or {}).keys())]
+            undo.target = new_place(self._folder, REMOVED, sparing=[done.target]).name
+        self._begin(undo)
 
-    def _sort_for_undo(self, done: _Exchange) -> Sorting:
-        """Decide as if the files that the exchange has set aside were a partial upload."""
-        present, brought = self._present_files(done), done.files or {}
-        returning = stamps_of(FolderFiles(self._home / done.target), done.paths)
+    def _sort_for_reversal(self, way: list[_Exchange]) -> Sorting:
+        """Decide as if the files that these exchanges have set aside were a partial upload."""
+        present: Stamps = {}
+        brought: Stamps = {}
+        returning: Stamps = {}
+        for done in way:
+            present |= self._present_files(done)
+            brought = _without(done.files or {}, returning) | brought
+            returning = _without(returning, done.files or {})
+            returning |= stamps_of(FolderFiles(self._home / done.target), done.paths)
         sorting = sort_files(self._files, present, brought, returning, SentList())
         sorting.removed.clear()  # they came with the release that is undone
         return sorting
 
     def _present_files(self, exchange: _Exchange) -> dict[str, str]:
-        staying = set(exchange.staying)
-        stamps = stamps_of(self._files, exchange.paths)
-        return {path: stamp for path, stamp in stamps.items() if not is_within(path, staying)}
+        return _without(stamps_of(self._files, exchange.paths), set(exchange.staying))
 
     def _give_owner(self, upload: FolderFiles, top: str) -> None:
         """Give uploaded files the owner of what they replace, or of its folder."""
@@ -290,20 +441,43 @@ class UploadedFiles:
             raise ValueError(f"the folder {name} of an upload is missing")
         return FolderFiles(self._home / name)
 
-    def _read_note(self) -> _Exchange | None:
-        note = self._home / _NOTE
-        if not is_there(note):
-            return None
-        exchange = _Exchange(**json.loads(read_regular(str(note), None, _MAX_NOTE_BYTES) or b""))
-        _check_paths(exchange.paths)  # a move brings the note from another node
-        if not all(map(_PLACE.fullmatch, (exchange.source, exchange.target))):
-            raise ValueError(f"its {_NOTE} is damaged")
-        return exchange
-
     def _write_note(self, exchange: _Exchange) -> None:
         sync_file_system(self._folder)
-        write_private(self._home / _NOTE, json.dumps(vars(exchange)).encode())
+        write_private(self._home / _NOTE, _encoded(exchange))
         self._last = exchange
+
+
+def _read_note(note: Path) -> _Exchange | None:
+    if not is_there(note):
+        return None
+    exchange = _Exchange(**json.loads(read_regular(str(note), None, _MAX_NOTE_BYTES) or b""))
+    for paths in (exchange.paths, *(exchange.moves or {}).values()):
+        _check_paths(paths)  # a move brings the note from another node
+    if not all(map(_PLACE.fullmatch, (exchange.source, exchange.target))):
+        raise ValueError(f"its {_NOTE} is damaged")
+    return exchange
+
+
+def _encoded(exchange: _Exchange) -> bytes:
+    """Release 0.6 reads no note that has `moves`."""
+    return json.dumps({name: value for name, value in vars(exchange).items() if name != "moves" or value}).encode()
+
+
+def _without(stamps: Stamps, places: Collection[str]) -> Stamps:
+    return {path: stamp for path, stamp in stamps.items() if not is_within(path, places)}
+
+
+def _lacking(uploads: Ids, due: dict[str, str]) -> list[str]:
+    return [path for path in due if _ids(uploads, path)[-1] != due[path]]
+
+
+def _spared_by_empty(upload_id: str, sent: SentFiles) -> list[str]:
+    """Return the paths that an empty upload leaves alone, because the checkout has data there."""
+    if any(upload.stamp for upload in sent.uploads.values() if upload.id == upload_id):
+        return []
+    emptied = [path for path, upload in sent.uploads.items() if upload.id == upload_id]
+    with_data = (path for path, upload in sent.uploads.items() if upload.stamp)
+    return [path for path in (*with_data, *sent.left_out) if is_within(path, emptied)]
 
 
 def _ids(uploads: Ids, path: str) -> list[str]:

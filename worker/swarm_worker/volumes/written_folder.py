@@ -60,7 +60,11 @@ class WrittenFolder:
         records = dict(decided.records)
         for path in (decided.found.keys() & records.keys()) - self.before.keys():
             records[path] = records[path]._replace(absent_from=self._listed.release)
-        paths = sorted(path for path in decided.found if path in records or path not in mount_points)
+        folders = (path for path, found in decided.found.items() if found == FOLDER and self._sent.facts.files)
+        of_others = {path for path in folders if key_of(path) in self._listed.mount_points}
+        paths = sorted(
+            path for path in decided.found if path in records or not (path in mount_points or path in of_others)
+        )
         if paths:  # after a power cut, our own writes must not look like a container's
             self._listed.pending = {key_of(path): records.get(path, Record()) for path in paths}
             write_list(self._folder, self._listed, is_inside=True)

@@ -4,6 +4,7 @@ import os
 
 from swarm_api.control_pb2 import SentFolder
 from swarm_api.features import NEW_FEATURES, feature_refusal
+from swarm_api.kinds import name_of
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._sent_files import SentFiles
 from swarm_api.spec.project_folders import folder_of_mount
@@ -18,6 +19,7 @@ from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.earlier_clients import pack_copies
 from swarm_manager.core.project_files.read_only import copies_of_folder
 from swarm_manager.core.project_files.stored_files import copies_at
+from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
 
 
 def check_declared_folders(draft: Draft) -> None:
@@ -29,6 +31,21 @@ def check_declared_folders(draft: Draft) -> None:
         listed = SentFiles.of(folder.listing)
         if listed.follows_checkout and draft.places_of(folder) and not listed.facts.is_edit:
             _require_files(draft, folder, listed)
+            _warn_of_unknown_files(draft, folder)
+
+
+def _warn_of_unknown_files(draft: Draft, folder: SentFolder) -> None:
+    """A backup lacks the record of which files have come by uploads."""
+    volume = unclaimed_upload(draft.view, folder.name)
+    if volume is None or (is_unused_upload(volume) and folder.node_path):
+        return
+    target = draft.places_of(folder)[0].target
+    if not (folder.node_path and "" in draft.take_overwrites([target])):
+        draft.findings.warnings.append(
+            f"The node does not know which large files in the volume {name_of(volume)} came from a checkout. So at "
+            f"{target}, those that you have deleted stay until you delete them in a container, and those that differ "
+            "from yours are set aside."
+        )
 
 
 def _require_files(draft: Draft, folder: SentFolder, listed: SentFiles) -> None:

@@ -10,7 +10,9 @@ import posixpath
 from collections.abc import Container, Iterable
 
 from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
+from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._sent_files import (
     ALL_NAMED,
     GIT_FOLDER,
@@ -19,6 +21,7 @@ from swarm_api.spec._sent_files import (
     TRACKED,
     SentFiles,
     database_of,
+    entry_digest,
     is_within,
     stamp_of,
 )
@@ -28,16 +31,18 @@ from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Mount
 
 from swarm_manager.core.data.project_folders import has_volume
-from swarm_manager.core.data.unapplied_files import HOW_TO_SETTLE, HOW_TO_UPLOAD
+from swarm_manager.core.data.unapplied_files import HOW_TO_SETTLE, HOW_TO_UPLOAD, files_not_applied
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
 from swarm_manager.core.project_files.draft import Draft, mount_at
+from swarm_manager.core.project_files.read_only import cluster_copies
 from swarm_manager.core.project_files.sentences import names
-from swarm_manager.core.project_files.stored_files import copies_at
-from swarm_manager.core.project_files.uploads import unclaimed_upload
+from swarm_manager.core.project_files.stored_files import copies_at, read_files
+from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
 
 _WITHOUT_UPLOAD = "make the mount writable, or build the files into the image"
+_CONTENT = "+"  # begins the part of a stamp that release 0.6 did not make
 
 
 def decide_large_folders(draft: Draft, survey: Survey) -> None:
@@ -108,7 +113,8 @@ class _LargeFolder:
             return
         self._warn_of(item for item in self._listed.facts.left_out if item.reason and not item.is_data)
         is_whole = self._is_writable and self._is_one_piece()
-        is_first = self._is_writable and not self._has_volume and self._deployed is None
+        is_new = cluster_copies(draft, self._folder) is None
+        is_first = self._is_writable and not self._has_volume and self._deployed is None and is_new
         pieces = self._pieces(is_whole=is_whole)
         asked = self._asked_for(pieces)
         draft.large_paths[self._folder.name] = set(pieces)
@@ -118,16 +124,21 @@ class _LargeFolder:
             is_first = is_whole
         for wanted in self._offers:
             self._take(wanted, is_whole=is_whole)
-        is_unclaimed = unclaimed_upload(draft.view, self._folder.name) is not None
+        unclaimed = unclaimed_upload(draft.view, self._folder.name)
+        is_unclaimed = unclaimed is not None
         if is_unclaimed and is_whole:
             draft.forget_deployed(self._folder.name)
-        if is_unclaimed and self._folder.upload_id:
+        has_made_volume = is_unclaimed and bool(self._folder.upload_id) and not self._folder.is_upload_waiting
+        if has_made_volume and is_new:
             is_first = is_whole or self._deployed is None
+        if self._follows_checkout and unclaimed and is_unused_upload(unclaimed) and not has_made_volume:
+            asked = pieces  # all files there are those of a deploy that was interrupted
         arriving = pieces if is_first else asked
         if self._follows_checkout:
             arriving = self._changed_with_journals(pieces) | arriving
         if arriving:
-            self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and not is_unclaimed)
+            is_filled = not has_made_volume if self._listed.facts.files else not is_unclaimed
+            self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and is_filled)
         self._name_as_not_applied([piece for path, piece in pieces.items() if path not in arriving])
 
     def _pieces(self, *, is_whole: bool) -> dict[str, Checkout.LeftOut]:
@@ -136,7 +147,16 @@ class _LargeFolder:
             return {os.fsdecode(item.path): item for item in self._data}
         small = ((path, self._listed.entries[path].modified_ns) for path in self._listed.files)
         large = ((item.path, item.stamp) for item in self._data)
-        return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp_of([*small, *large]))}
+        stamp = stamp_of([*small, *large])
+        if cluster_version(self._draft.view.cluster) >= Release(0, 7):
+            stamp += _CONTENT + self._content_stamp()
+        return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp)}
+
+    def _content_stamp(self) -> str:
+        """Return a digest of the files that fit. The listing lacks their sizes, and a build may fix their times."""
+        own = (wanted.files for wanted in self._offers if wanted.mount.project_folder == self._folder.name)
+        files = read_files(next(own, ()), "", self._draft.sent_configs) or SentFiles({})
+        return stamp_of((entry_digest(path, files.entries[path]),) for path in files.files)
 
     def _asked_for(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
         """Return the pieces to overwrite. That also takes away what containers have added, so each must be named."""
@@ -154,7 +174,21 @@ class _LargeFolder:
         return {path: piece for path, piece in pieces.items() if path in with_journals}
 
     def _has_changed(self, piece: Checkout.LeftOut) -> bool:
-        return self._uploaded.get(os.fsdecode(piece.path), Checkout.Upload()).stamp != piece.stamp
+        path = os.fsdecode(piece.path)
+        uploaded = self._uploaded.get(path, Checkout.Upload()).stamp
+        if self._follows_checkout:
+            return uploaded != piece.stamp or self._is_missed(path)
+        return uploaded not in (piece.stamp, piece.stamp.partition(_CONTENT)[0])
+
+    def _is_missed(self, path: str) -> bool:
+        """Say whether a task lacks the upload that its release names."""
+        view = self._draft.view
+        for place in self._places:
+            service = view.named(SERVICE, place.service)
+            named = {name.rstrip("/") for name in files_not_applied(view, service)} if service else set()
+            if is_within(shown_path(place.target, path), named):
+                return True
+        return False
 
     def _changed_with_journals(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
         """Return the pieces that differ from their uploads. A database and its journals only go together."""

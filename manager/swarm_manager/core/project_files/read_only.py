@@ -16,8 +16,9 @@ from swarm_api.spec.archives import references_to
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
-from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
+from swarm_api.types_pb2 import Checkout, ConfigReference, FileArchive, Mount
 
+from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, mount_at
@@ -29,6 +30,7 @@ from swarm_manager.core.project_files.stored_files import (
     read_files,
     with_listing,
 )
+from swarm_manager.core.project_files.uploads import unclaimed_upload
 from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.objects import copy_of
 
@@ -38,6 +40,24 @@ def release_read_only_folders(draft: Draft, writable: Container[str]) -> None:
     for folder in draft.request.sent_folders or _recorded_folders(draft):
         for place in () if folder.name in writable else draft.places_of(folder):
             _release_copies(draft, folder, place)
+
+
+def cluster_copies(draft: Draft, folder: SentFolder) -> SentFiles | None:
+    """Return the read-only copies of a folder with `x-files: cluster`, while the cluster has no other files of it."""
+    is_clusters = folder.listing.checkout.files == Checkout.FILES_CLUSTER
+    is_in_use = has_volume(draft.view, folder.name) and unclaimed_upload(draft.view, folder.name) is None
+    if not is_clusters or is_in_use or draft.deployed_files(folder.name) is not None:
+        return None
+    for place in folder.places:
+        files = read_files(_deployed_copies(draft, folder, place), place.target, draft.stored_configs)
+        if files is not None and files.facts.path in (b"", folder.listing.checkout.path):
+            return files
+    return None
+
+
+def _deployed_copies(draft: Draft, folder: SentFolder, place: Place) -> list[ConfigReference]:
+    serving = copies_of_folder(_serving_container(draft, place.service), folder, place.target)
+    return serving or _recorded_copies(draft, folder, place.target)
 
 
 def _recorded_folders(draft: Draft) -> Iterator[SentFolder]:
@@ -81,9 +101,7 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
     mount = mount_at(container, target)
     if place.is_nested or (mount is not None and mount.source != folder.name):
         return
-    old = copies_of_folder(_serving_container(draft, place.service), folder, target)
-    if not old:
-        old = _recorded_copies(draft, folder, target)
+    old = _deployed_copies(draft, folder, place)
     new = copies_of_folder(container, folder, target)
     release = _next_copies(draft, folder, place, old, new)
     if release is None:
@@ -127,6 +145,8 @@ def _next_copies(
         ignored = {inner_path(file.target.name, target) for file in _recorded_copies(draft, folder, target)}
         for path in ignored.intersection(deployed.files):
             deployed.entries[path].git = IGNORED
+    if not old and folder.listing.checkout.files == Checkout.FILES_CLUSTER:  # it was writable, or another service's
+        deployed = draft.deployed_files(folder.name) or cluster_copies(draft, folder)
     files = read_files(new, target, draft.sent_configs)
     if deployed is not None and not new:
         files = empty_checkout(deployed, FileArchive())

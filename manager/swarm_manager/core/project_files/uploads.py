@@ -30,6 +30,11 @@ def unclaimed_upload(view: View, folder: str) -> Volume | None:
     return volume if copies_of(view, volume) and not folder_copies_by_age(view, folder) else None
 
 
+def is_unused_upload(volume: Volume) -> bool:
+    """Say whether an upload made the volume, its deploy never came, and no task has had it in another way."""
+    return bool(volume.data) and all(copy.awaits_deploy and not copy.users for copy in volume.data)
+
+
 def due_uploads(draft: Draft, after: View, survey: Survey) -> Iterator[FolderUpload]:
     """Yield what has to be uploaded, each to a node where its services can run. Raises FolderError."""
     for folder, order in draft.due_uploads:

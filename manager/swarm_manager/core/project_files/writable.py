@@ -18,6 +18,7 @@ from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, WrittenRelease, fits, mount_at
 from swarm_manager.core.project_files.next_files import NextFiles, Terms, next_files
+from swarm_manager.core.project_files.read_only import cluster_copies
 from swarm_manager.core.project_files.stored_files import empty_checkout, empty_folder, read_files, with_listing
 from swarm_manager.core.project_files.uploads import unclaimed_upload
 from swarm_manager.core.state.members import members_of
@@ -115,6 +116,9 @@ class _Folder:
         draft = self._draft
         mounts = self._mounts_of_empty_volume()
         deployed = draft.deployed_files(self._name) if mounts else None
+        if deployed is None and not all(wanted.mount.read_only for wanted in mounts):
+            copies = cluster_copies(draft, self._described)
+            deployed = copies if copies and copies.entries[""].is_folder else None
         if deployed is None and mounts and self._uploads:
             deployed = empty_folder()
         if deployed is None:
@@ -200,6 +204,8 @@ class _Folder:
             before = self._draft.deployed.get(self._name) or self._draft.mounted.get(self._name)
             sent.facts.predecessor = path_digest(" ".join(before.parts) if before else str(self._draft.view.index))
         deployed = self._draft.deployed_files(self._name)
+        if (copies := cluster_copies(self._draft, self._described)) is not None:
+            deployed = SentFiles(copies.entries, sent.checkout)
         if self._has_begun_without_release():  # so that only the paths to overwrite arrive, and nothing is deleted
             deployed = SentFiles({"": sent.entries[""]}, Checkout(path=sent.facts.path, is_edit=True))
         release = next_files(deployed, sent, terms)
