@@ -8,9 +8,11 @@ or the folder is not.
 import os
 import posixpath
 import re
+import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
 
 from swarm_api.compose.file_source import DiskFiles, FileSource
@@ -22,6 +24,7 @@ from swarm_api.spec._sent_files import (
     GIT_FOLDER,
     IGNORED,
     JOURNAL_ENDINGS,
+    STAMP_SEPARATOR,
     TRACKED,
     UNTRACKED,
     Entry,
@@ -34,6 +37,7 @@ from swarm_api.types_pb2 import Checkout, FileArchive, GitState
 
 _MAX_IGNORE_FILE_BYTES = 256 * 1024
 _SUBMODULE_PATH = re.compile(rb"^[ \t]*path[ \t]*=([^\0\n]+)", re.MULTILINE)
+_BLOCK_BYTES = 2**20
 _ENTRY_BYTES = 32  # that an entry takes in an archive, besides its path and data
 _TOO_LARGE = f"does not fit into the {MAX_ARCHIVE_BYTES // 2**20} MiB and {MAX_ARCHIVE_ENTRIES:,} files of a deploy"
 
@@ -188,8 +192,8 @@ class FolderListing:
         gone = {path for path, piece in self._pieces.items() if piece.obstacle and path not in found}
         return {path: found[path] for path in sorted(found) if gone.isdisjoint(parents_of(path))}
 
-    def archive(self) -> FileArchive:
-        """Return the listing as a request has it."""
+    def archive(self, *, reads_data: bool = False) -> FileArchive:
+        """Return the listing as a request has it. With `reads_data`, the stamps also stand for contents."""
         listing = FileArchive(entries=self.entries().values(), checkout=self._checkout)
         for path, piece in sorted(self._pieces.items()):
             if not piece.obstacle:
@@ -200,6 +204,8 @@ class FolderListing:
             is_data = path != GIT_FOLDER and not is_installed
             for left_out in (path, *journals):
                 stamp = stamp_of(self._versions(self._source / left_out)) if is_data else ""
+                if is_data and reads_data and self._disk:
+                    stamp += STAMP_SEPARATOR + stamp_of(self._contents(self._source / left_out))
                 listing.checkout.left_out.add(path=os.fsencode(left_out), reason=reason, is_data=is_data, stamp=stamp)
         return listing
 
@@ -213,6 +219,17 @@ class FolderListing:
             with suppress(OSError):
                 modified_ns = self._disk.modified_ns(file) if self._disk else 0
                 yield str(file).removeprefix(str(top)), self._files.size(file), modified_ns
+
+    def _contents(self, top: Path) -> Iterator[tuple[str, str]]:
+        """Yield the name and a digest of each regular file at or below a path."""
+        for name, *_ in self._versions(top):
+            file, digest = Path(f"{top}{name}"), sha256()
+            with suppress(OSError):  # the upload names a file that cannot be read
+                if stat.S_ISREG(file.lstat().st_mode):
+                    with file.open("rb") as stream:
+                        while block := stream.read(_BLOCK_BYTES):
+                            digest.update(block)
+                    yield name, digest.hexdigest()
 
     def _is_installed_here(self, folder: str) -> bool:
         """Say whether a subfolder of this one links to a program of this computer, as in a virtual environment."""

@@ -10,7 +10,7 @@ from swarm_api.compose.nested_folders import DataFolders, SentBind
 from swarm_api.control_pb2 import FolderMount, SentFolder
 from swarm_api.spec._sent_files import GIT_FOLDER, IGNORED
 from swarm_api.spec.archives import references_to
-from swarm_api.types_pb2 import ConfigReference, Mount
+from swarm_api.types_pb2 import Checkout, ConfigReference, Mount
 
 
 class SentFolders:
@@ -87,7 +87,7 @@ class SentFolders:
             listing.leave_out(GIT_FOLDER)
         if is_partial and not self._pack_rest(source, listing):
             return folder
-        folder.listing.CopyFrom(listing.archive())
+        folder.listing.CopyFrom(listing.archive(reads_data=whose == Checkout.FILES_CHECKOUT))
         if whose:
             folder.listing.checkout.files = whose
         if is_partial:

@@ -28,6 +28,8 @@ LIST_NAME = ".raftswarm-sent"
 ALL_NAMED = "*"
 #: SQLite keeps a database in one file and these. Any of them without the others destroys it.
 JOURNAL_ENDINGS = ("-wal", "-shm", "-journal")
+#: Stands between the parts of a stamp. The first has names, sizes and times, and any others have contents.
+STAMP_SEPARATOR = "+"
 
 FOLDER = "folder"  #: the digest of any folder
 SQLITE = "sqlite:"  #: begins the digest of such a database

@@ -168,6 +168,16 @@ def test_a_change_with_a_fixed_time_is_noticed(world, whose, page):
 
 
 @whole_or_part
+def test_a_large_build_that_keeps_names_sizes_and_times_arrives(world, layout):
+    large = LargeSite(world, *LAYOUTS[layout])
+    world.up(with_fixed_times(large.laptop))
+    world.up(with_fixed_times(large.laptop.edit({"site/page": "v2"})))
+    assert large.files()["page"] == "v2"
+    large.laptop.compose({"web": {"volumes": [bind(large.source, "/app", None)]}})
+    assert not world.up(large.laptop).held_back
+
+
+@whole_or_part
 def test_a_small_build_replaces_a_large_one_after_down(world, layout):
     large = LargeSite(world, *LAYOUTS[layout])
     large.write({"photo": "b"})

@@ -18,6 +18,7 @@ from swarm_api.spec._sent_files import (
     GIT_FOLDER,
     IGNORED,
     JOURNAL_ENDINGS,
+    STAMP_SEPARATOR,
     TRACKED,
     SentFiles,
     database_of,
@@ -42,7 +43,6 @@ from swarm_manager.core.project_files.stored_files import copies_at, read_files
 from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
 
 _WITHOUT_UPLOAD = "make the mount writable, or build the files into the image"
-_CONTENT = "+"  # begins the part of a stamp that release 0.6 did not make
 
 
 def decide_large_folders(draft: Draft, survey: Survey) -> None:
@@ -146,10 +146,12 @@ class _LargeFolder:
         if not is_whole:
             return {os.fsdecode(item.path): item for item in self._data}
         small = ((path, self._listed.entries[path].modified_ns) for path in self._listed.files)
-        large = ((item.path, item.stamp) for item in self._data)
+        large = ((item.path, item.stamp.partition(STAMP_SEPARATOR)[0]) for item in self._data)
         stamp = stamp_of([*small, *large])
         if cluster_version(self._draft.view.cluster) >= Release(0, 7):
-            stamp += _CONTENT + self._content_stamp()
+            stamp += STAMP_SEPARATOR + self._content_stamp()
+        if self._follows_checkout:
+            stamp += STAMP_SEPARATOR + stamp_of((item.path, item.stamp) for item in self._data)
         return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp)}
 
     def _content_stamp(self) -> str:
@@ -178,7 +180,8 @@ class _LargeFolder:
         uploaded = self._uploaded.get(path, Checkout.Upload()).stamp
         if self._follows_checkout:
             return uploaded != piece.stamp or self._is_missed(path)
-        return uploaded not in (piece.stamp, piece.stamp.partition(_CONTENT)[0])
+        parts = zip(uploaded.split(STAMP_SEPARATOR), piece.stamp.split(STAMP_SEPARATOR), strict=False)
+        return any(old != new for old, new in parts)
 
     def _is_missed(self, path: str) -> bool:
         """Say whether a task lacks the upload that its release names."""
