@@ -71,8 +71,8 @@ def ps_(
     elif form != "table":
         print_document(rows, form)
     else:
-        cells = [[row[key] for key in _COLUMNS.values()] for row in rows]
-        print_table(Table(list(map(Column, _COLUMNS)), cells), wide=current().wide)
+        table = Table(list(map(Column, _COLUMNS)), [[row[key] for key in _COLUMNS.values()] for row in rows])
+        print_table(table, wide=current().wide)
 
 
 def _rows(services: Mapping[str, Service], *, whole: bool) -> Iterator[_Row]:
