@@ -59,6 +59,7 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm)
         return all(route["judgement"]["state"] == "serving" for route in sample.listing(f"route inspect {host}"))
 
     swarm.wait(lambda: is_serving("own.test") and is_serving("private.test"), "the probes of the routes", 60)
+    swarm.wait(lambda: has_noticed_trace(sample), "the report of a connection", 90)
     present = set().union(*(shape(sample.listing(line), f"{line}: ") for line in LISTINGS))
     gone = []
     for release in releases_with("surface.txt"):
@@ -72,6 +73,14 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm)
     for number, example in enumerate(RECORDS.glob("*/client.py.txt")):
         flags = ("--name", f"example{number}", "--image", "idle:1", "--replicas", "1")
         assert "slot 1: running on n1" in sample.host.run([sys.executable, example, *flags]).stdout
+
+
+def has_noticed_trace(sample: Sample) -> bool:
+    """The records show what a trace leaves in the tasks' sockets, at which a node may look only every 30 s."""
+    sample.run("network trace shop_web db:80")
+    tasks = sample.listing("stack ps shop")["tasks"]
+    found = [(task["status"].get("container") or {}).get("sockets") or {} for task in tasks]
+    return all(any(sockets.get(key) for sockets in found) for key in ("looked_up", "reached_ports"))
 
 
 @pytest.fixture
