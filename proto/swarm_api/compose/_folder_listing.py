@@ -8,11 +8,9 @@ or the folder is not.
 import os
 import posixpath
 import re
-import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from hashlib import sha256
 from pathlib import Path
 
 from swarm_api.compose.file_source import DiskFiles, FileSource
@@ -37,7 +35,6 @@ from swarm_api.types_pb2 import Checkout, FileArchive, GitState
 
 _MAX_IGNORE_FILE_BYTES = 256 * 1024
 _SUBMODULE_PATH = re.compile(rb"^[ \t]*path[ \t]*=([^\0\n]+)", re.MULTILINE)
-_BLOCK_BYTES = 2**20
 _ENTRY_BYTES = 32  # that an entry takes in an archive, besides its path and data
 _TOO_LARGE = f"does not fit into the {MAX_ARCHIVE_BYTES // 2**20} MiB and {MAX_ARCHIVE_ENTRIES:,} files of a deploy"
 
@@ -223,13 +220,9 @@ class FolderListing:
     def _contents(self, top: Path) -> Iterator[tuple[str, str]]:
         """Yield the name and a digest of each regular file at or below a path."""
         for name, *_ in self._versions(top):
-            file, digest = Path(f"{top}{name}"), sha256()
             with suppress(OSError):  # the upload names a file that cannot be read
-                if stat.S_ISREG(file.lstat().st_mode):
-                    with file.open("rb") as stream:
-                        while block := stream.read(_BLOCK_BYTES):
-                            digest.update(block)
-                    yield name, digest.hexdigest()
+                if self._disk and (digest := self._disk.digest(Path(f"{top}{name}"))):
+                    yield name, digest
 
     def _is_installed_here(self, folder: str) -> bool:
         """Say whether a subfolder of this one links to a program of this computer, as in a virtual environment."""

@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from hashlib import sha256
 from itertools import pairwise
 from pathlib import Path
 from typing import Protocol
@@ -19,6 +20,8 @@ from swarm_api.files.bounded_file import read_bounded, within_limit
 
 #: A folder, and the names of the folders and of the other entries in it.
 Listing = tuple[str, list[str], list[str]]
+
+_BLOCK_BYTES = 2**20
 
 
 class FileSource(Protocol):
@@ -109,6 +112,16 @@ class DiskFiles(FileSource):
     def modified_ns(self, path: Path) -> int:
         """Return when an existing file was last written; 0 if that means nothing."""
         return min(path.stat().st_mtime_ns, 2**62)
+
+    def digest(self, path: Path) -> str:
+        """Return the SHA-256 of a regular file; empty for anything else. Raises OSError."""
+        if path.is_symlink() or not self.is_file(path):
+            return ""
+        digest = sha256()
+        with path.open("rb") as file:
+            while block := file.read(_BLOCK_BYTES):
+                digest.update(block)
+        return digest.hexdigest()
 
     def link_target(self, path: Path) -> str:
         """Return the text of a symbolic link; empty for anything else."""

@@ -78,7 +78,7 @@ SHAPES = {
     "both one per node": separate(web=user(3, placement=ONE_PER_NODE), agent=user(3, placement=ONE_PER_NODE)),
     "with an anti-affinity": separate(web=user(3, placement=affinity("web", anti=True)), backup=user()),
     "with a port of the node": separate(web=user(3, endpoint=HOST_PORT), backup=user()),
-    "recreated": separate(web=user(3, recreations=RECREATED), backup=user()),
+    "recreated": Shape({"web": user(3, recreations=RECREATED), "backup": user()}, copies=3),
     "with a global service": separate(web=user(3), zagent=user(**{"global": {}})),
     "with a service that is kept apart": separate(web=user(3), zdb=user(3, placement=ONE_PER_NODE)),
     "that no one writes": Shape({"web": user(3, read_only=True)}, copies=3),
