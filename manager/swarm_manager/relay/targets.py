@@ -13,7 +13,7 @@ from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.state.objects import copy_of, has_started
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import search, tasks_at
@@ -66,7 +66,9 @@ def is_outdated(view: View, task: Task) -> bool:
 
 def _of_last_deploy(view: View, name: str, tasks: Sequence[Task]) -> Sequence[Task]:
     """Return those whose release was deployed last; RefusedError if only others run."""
-    started = list(filter(has_started, tasks))
+    # Any that `_running` may choose, also one whose start has not been reported yet.
+    enterable = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
+    started = [task for task in tasks if task.status.state in enterable]
     if not started:
         return tasks
     if current := [task for task in started if not is_outdated(view, task)]:

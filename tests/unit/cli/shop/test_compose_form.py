@@ -11,7 +11,7 @@ import yaml
 from swarm_api.images.image_names import digest_of
 from swarm_api.kinds import SECRET, VOLUME, name_of
 from swarm_api.spec.modes import is_stopped
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_STARTING
 from swarm_manager.core.state.objects import data_references
 from swarm_manager.relay import service as relay
 
@@ -82,6 +82,19 @@ def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_ex
     refused = shop.run("compose exec web ls")
     assert (refused.code, "was to replace" in refused.err) == (1, True)
     assert "swarm-cli compose exec" in shop.must("exec web ls").err
+
+
+def test_exec_refuses_an_earlier_release_that_is_only_starting_again(shop):
+    write(web="app:1")
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    shop.cluster.hang_image("app:1")
+    write(web="app:2")
+    shop.must("up -d")
+    (task,) = (task for task in shop.cluster.tasks("shop_web") if task.status.state == TASK_STATE_STARTING)
+    task.status.container.ClearField("pid")
+    shop.cluster.put(task)
+    assert "was to replace" in shop.run("compose exec web ls").err
 
 
 @pytest.mark.parametrize("is_first", [True, False])
