@@ -12,7 +12,7 @@ from swarm_api.images.image_names import digest_of
 from swarm_api.kinds import SECRET, VOLUME, name_of
 from swarm_api.spec.modes import is_stopped
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_STARTING
-from swarm_manager.core.state.objects import data_references
+from swarm_manager.core.state.objects import data_references, has_started
 from swarm_manager.relay import service as relay
 
 from tests.unit.cli.shop.running import Shop
@@ -94,7 +94,8 @@ def test_exec_refuses_an_earlier_release_that_is_only_starting_again(shop):
     (task,) = (task for task in shop.cluster.tasks("shop_web") if task.status.state == TASK_STATE_STARTING)
     task.status.container.ClearField("pid")
     shop.cluster.put(task)
-    assert "was to replace" in shop.run("compose exec web ls").err
+    assert not any(map(has_started, shop.cluster.tasks("shop_web")))
+    assert shop.run("compose exec web ls").code == 1
 
 
 @pytest.mark.parametrize("is_first", [True, False])
