@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from hashlib import sha256
 from itertools import pairwise
 from pathlib import Path
 from typing import Protocol
@@ -115,6 +114,8 @@ class DiskFiles(FileSource):
 
     def digest(self, path: Path) -> str:
         """Return the SHA-256 of a regular file; empty for anything else. Raises OSError."""
+        from hashlib import sha256  # a listing should not pay for this import
+
         if path.is_symlink() or not self.is_file(path):
             return ""
         digest = sha256()
