@@ -9,7 +9,7 @@ from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.test_declared_folders import LAYOUTS, LargeSite, copies, site, with_key
-from tests.unit.project_folders.world import LARGE, bind, change, files_in, is_unchanged, make_large, problems
+from tests.unit.project_folders.world import DATABASE, LARGE, bind, change, files_in, is_unchanged, make_large, problems
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 whole_or_part = pytest.mark.parametrize("layout", ["ignored", "next to code"])
@@ -249,3 +249,78 @@ def test_an_unwritten_folder_stays_when_it_becomes_copies_of_the_cluster(world):
     world.up(with_key(site(world, "laptop", {"keys": "prod"}, None), None))
     world.up(site(world, "clone", {"keys": "dev"}, "cluster", read_only=True), allow_mount_changes=True)
     assert b"prod" in copies(world)
+
+
+@whole_or_part
+@pytest.mark.parametrize("written", ["program", None], ids=["changed", "deleted"])
+def test_a_change_with_the_old_size_and_time_replaces_a_containers(world, layout, written):
+    large = LargeSite(world, *LAYOUTS[layout])
+    world.up(with_fixed_times(large.laptop))
+    large.write({"page": written})
+    response = world.up(with_fixed_times(large.laptop.edit({"site/page": "v2"})))
+    assert large.files()["page"] == "v2"
+    assert ("Containers have changed" in " ".join(response.warnings)) == bool(written)
+    assert ("program" in files_in(world.folder().with_name("removed")).values()) == bool(written)
+
+
+def test_a_rollback_goes_by_content_too(world):
+    large = LargeSite(world, *LAYOUTS["ignored"])
+    world.up(with_fixed_times(large.laptop))
+    world.up(with_fixed_times(large.laptop.edit({"site/page": "v2"})))
+    large.write({"page": "program"})
+    assert "Containers have changed /app/page," in " ".join(world.rollback().warnings)
+    assert large.files()["page"] == "v1"
+
+
+@whole_or_part
+def test_new_times_alone_undo_nothing_that_a_container_has_done(world, layout):
+    large = LargeSite(world, *LAYOUTS[layout])
+    large.up({"db": DATABASE})
+    large.write({"page": "program", "old": None, "db": DATABASE + "row"})
+    before = large.files()
+    assert not world.up(with_fixed_times(large.laptop)).warnings
+    assert large.files() == before
+    large.write({"conf": "program"})
+    assert not world.rollback().warnings
+    assert large.files() == before | {"conf": "program"}
+
+
+def site_with_file_mount(world, source, target, services=("cron", "web")):
+    laptop = site(world, "laptop", {"page": "v1", "conf": "v1"}, "checkout").edit({"prod": "own"})
+    make_large(laptop.folder / "site/video")
+    outer = bind("./site", "/app", "checkout")
+    with_mount, without = services
+    laptop.compose({with_mount: {"volumes": [outer, f"{source}:{target}:ro"]}, without: {"volumes": [outer]}})
+    world.up(laptop)
+    return laptop
+
+
+def test_a_file_of_a_large_folder_that_is_mounted_elsewhere_changes_in_both_places(world):
+    laptop = site_with_file_mount(world, "./site/conf", "/etc/conf")
+    world.up(laptop.edit({"site/conf": "v2"}))
+    (task,) = world.cluster.running("shop_cron")
+    (file,) = (one for one in task.spec.container.configs if one.target.name == "/etc/conf")
+    assert world.cluster.snapshot.configs[file.config_id].spec.data == b"v2"
+    assert world.files()["conf"] == "v2"
+
+
+@pytest.mark.parametrize("services", [("cron", "web"), ("web", "cron")])
+def test_a_file_with_a_mount_on_it_changes_and_keeps_that_mount(world, services):
+    laptop = site_with_file_mount(world, "./prod", "/app/conf", services)
+    file = world.folder() / "conf"
+    with file.open() as mount_point:
+        for text in ("v2", None, "v3"):
+            assert "Containers" not in " ".join(world.up(laptop.edit({"site/conf": text})).warnings)
+            assert file.read_text() == (text or "")
+            assert os.path.samestat(os.fstat(mount_point.fileno()), file.stat())
+        for revision, text in ((3, ""), (1, "v1"), (4, "v3")):
+            assert "Containers" not in " ".join(roll_back_to(world, revision).warnings)
+            assert file.read_text() == text
+            assert os.path.samestat(os.fstat(mount_point.fileno()), file.stat())
+
+
+def test_another_name_of_a_file_with_a_mount_on_it_keeps_its_content(world):
+    laptop = site_with_file_mount(world, "./prod", "/app/conf")
+    (world.folder() / "link").hardlink_to(world.folder() / "conf")
+    world.up(laptop.edit({"site/conf": "v2"}))
+    assert world.files().items() >= {"conf": "v2", "link": "v1"}.items()

@@ -4,14 +4,16 @@ Containers write these volumes, and this process is root. So no link is ever fol
 """
 
 import errno
+import hashlib
 import os
 import posixpath
 import shutil
 import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from io import BufferedIOBase
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from swarm_api.spec._sent_files import BYTECODE_FOLDER, FOLDER, LIST_NAME, SQLITE, Entry, file_digest, link_digest
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
@@ -28,6 +30,7 @@ _PARTIAL = ".raftswarm-partial"
 _BLOCK_BYTES = 2**20
 _MAX_SINGLE_SYNCS = 50  # one call for the file system is faster for more, but waits for all other programs' writes
 _FOR_READING = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+_FOR_WRITING = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _AS_FOLDER = os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY
 
 
@@ -99,6 +102,14 @@ class FolderFiles:
             found = digest_at(path, name, parent)
             return ABSENT if found == file_digest(path, b"") and self._is_mount_point(path) else found
         return ABSENT
+
+    def whole_digest(self, path: str) -> str:
+        """Return the digest of a file of any size, or of a link."""
+        status = self.status(path)
+        if status is None or not stat.S_ISREG(status.st_mode):
+            return self.digest(path)
+        with self._opened_file(path, _FOR_READING, "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()[:20]
 
     def files_below(self, folder: str) -> Iterator[str]:
         """Yield the paths of the files and links in a folder, at any depth."""
@@ -201,6 +212,33 @@ class FolderFiles:
             if is_synced:
                 os.fsync(target)
 
+    def copy_to(self, other: "FolderFiles", path: str) -> None:
+        """Give another tree a copy of a regular file, as a whole."""
+        partial = posixpath.join(posixpath.dirname(path), _PARTIAL)
+        with (
+            self._opened_file(path, _FOR_READING, "rb") as source,
+            other._opened_file(partial, _FOR_WRITING | os.O_CREAT | os.O_TRUNC, "wb") as target,
+        ):
+            _copy(source, target)
+        with other._parent_of(path) as (parent, name):
+            os.rename(_PARTIAL, name, src_dir_fd=parent, dst_dir_fd=parent)
+            os.fsync(parent)
+
+    def truncate(self, path: str) -> None:
+        """Make a regular file empty."""
+        with self._opened_file(path, _FOR_WRITING, "wb") as file:
+            file.truncate(0)
+
+    def pour_into(self, other: "FolderFiles", path: str) -> None:
+        """Move a regular file's content into the empty file that another tree has at the same path."""
+        with (
+            self._opened_file(path, _FOR_READING, "rb") as source,
+            other._opened_file(path, _FOR_WRITING, "wb") as target,
+        ):
+            _copy(source, target)
+        with self._parent_of(path) as (parent, name):
+            os.unlink(name, dir_fd=parent)
+
     def sync(self, paths: Collection[str]) -> None:
         """Have these paths on the disk before the list names them: a file that a power cut spoils looks written."""
         if len(paths) > _MAX_SINGLE_SYNCS:
@@ -214,10 +252,31 @@ class FolderFiles:
                         os.fsync(handle)
 
     @contextmanager
+    def _opened_file(self, path: str, flags: int, mode: Literal["rb", "wb"]) -> Iterator[BufferedIOBase]:
+        with (
+            self._parent_of(path) as (parent, name),
+            os.fdopen(os.open(name, flags, 0o600, dir_fd=parent), mode) as file,
+        ):
+            if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+                raise FileExistsError(errno.EEXIST, "it is no regular file any more", path)
+            yield file
+
+    @contextmanager
     def _parent_of(self, path: str, *, create: bool = False) -> Iterator[tuple[int, str]]:
         parent, name = posixpath.split(path)
         with _opened_folder(self._root, parent, create=create) as handle:
             yield handle, name or "."
+
+
+def _copy(source: BufferedIOBase, target: BufferedIOBase) -> None:
+    """Write a file's content, owner, mode and time to the disk."""
+    status = os.fstat(source.fileno())
+    shutil.copyfileobj(source, target, _BLOCK_BYTES)
+    target.flush()
+    os.fchown(target.fileno(), status.st_uid, status.st_gid)
+    os.fchmod(target.fileno(), _access_of(status).mode)
+    os.utime(target.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
+    os.fsync(target.fileno())
 
 
 def _write_new(parent: int, data: bytes, *, is_synced: bool) -> None:

@@ -2,25 +2,32 @@
 
 Only the files that the decision has named are moved, one by one. A folder never is: it may have become a container's
 since, or be a mount point. Each step can be repeated after a power cut.
+
+A container loses a mount if the file under it is moved. So such a file stays, and only its content leaves and arrives.
 """
 
 import posixpath
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Container, Iterable
 from contextlib import suppress
-from stat import S_ISDIR
+from stat import S_ISDIR, S_ISREG
 
 from swarm_api.spec._ignore_rules import parents_of
 
 from swarm_worker.volumes.folder_files import OBSTACLES, FolderFiles
 
 
-def take_out(volume: FolderFiles, aside: FolderFiles, files: Collection[str], folders: Iterable[str]) -> None:
+def take_out(
+    volume: FolderFiles, aside: FolderFiles, files: Collection[str], folders: Iterable[str], mounted_on: Container[str]
+) -> None:
     """Set these files aside, and remove those of the folders that are empty then. Raises OSError."""
     _copy_folders(volume, aside, {folder for path in files for folder in parents_of(path)})
     for path in files:
-        if _is_file(volume, path) and aside.status(path) is None:
-            with suppress(FileNotFoundError):
-                volume.move_to(aside, path, is_synced=False)
+        if not _is_file(volume, path) or aside.status(path) is not None:
+            continue
+        if path in mounted_on and _empty_in_place(volume, aside, path):
+            continue
+        with suppress(FileNotFoundError):
+            volume.move_to(aside, path, is_synced=False)
     for folder in set(map(posixpath.dirname, files)):
         with suppress(OSError):
             volume.remove_bytecode(folder)  # a new source may have the size and time of the old one
@@ -30,7 +37,11 @@ def take_out(volume: FolderFiles, aside: FolderFiles, files: Collection[str], fo
 
 
 def bring_in(
-    source: FolderFiles, volume: FolderFiles, files: Iterable[str], rescue: Callable[[], FolderFiles]
+    source: FolderFiles,
+    volume: FolderFiles,
+    files: Iterable[str],
+    mounted_on: Container[str],
+    rescue: Callable[[], FolderFiles],
 ) -> list[str]:
     """Move these files in, and return those that meet an obstacle. Raises OSError.
 
@@ -39,6 +50,8 @@ def bring_in(
     _copy_folders(source, volume, source.folders())
     blocked = []
     for path in (path for path in files if _is_file(source, path)):
+        if path in mounted_on and _fill_in_place(source, volume, path):
+            continue
         try:
             if _is_file(volume, path):
                 volume.move_to(rescue(), path)
@@ -48,6 +61,31 @@ def bring_in(
                 raise
             blocked.append(path)
     return blocked
+
+
+def _empty_in_place(volume: FolderFiles, aside: FolderFiles, path: str) -> bool:
+    """Say whether that was possible. It is not for a program that runs, for example."""
+    with suppress(OSError):
+        if _size_of_plain_file(volume, path) is not None:
+            volume.copy_to(aside, path)
+            volume.truncate(path)
+            return True
+    return False
+
+
+def _fill_in_place(source: FolderFiles, volume: FolderFiles, path: str) -> bool:
+    """Say whether that was possible."""
+    with suppress(OSError):
+        if _size_of_plain_file(volume, path) == 0:
+            source.pour_into(volume, path)
+            return True
+    return False
+
+
+def _size_of_plain_file(files: FolderFiles, path: str) -> int | None:
+    """Return None unless it is a regular file without another name, under which a write would show too."""
+    status = files.status(path)
+    return status.st_size if status and S_ISREG(status.st_mode) and status.st_nlink == 1 else None
 
 
 def _is_file(files: FolderFiles, path: str) -> bool:

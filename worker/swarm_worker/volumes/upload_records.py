@@ -1,12 +1,13 @@
 """Remembers which files of a volume have come by uploads, so that `x-files: checkout` replaces only those.
 
-A record has the size and time of each such file, as it came. There is one for each state of the volume's uploads, so
-the right one is found after a rollback too. Without a record, as for an upload of 0.6, no file is removed.
+A record has the size and time of each such file, as it came, which show a container's change. With the key it also has
+a digest, which shows the checkout's. There is one record for each state of the volume's uploads, so the right one is
+found after a rollback too. Without a record, as for an upload of 0.6, no file is removed.
 """
 
 import json
 import os
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from functools import cache
@@ -48,13 +49,26 @@ class Uploaded:
 
     paths: list[str] = field(default_factory=list)  #: those of the uploads themselves
     files: Stamps = field(default_factory=dict)
+    digests: dict[str, str] = field(default_factory=dict)  #: of those that came with `x-files: checkout`
+
+    def without(self, is_gone: Callable[[str], bool]) -> "Uploaded":
+        """Return the record of the other files."""
+        files = {path: stamp for path, stamp in self.files.items() if not is_gone(path)}
+        return Uploaded(self.paths, files, {path: self.digests[path] for path in files.keys() & self.digests.keys()})
+
+
+def record_of(files: FolderFiles, paths: Iterable[str], stamps: Stamps, *, reads_files: bool) -> Uploaded:
+    """Return the record of the files that have these stamps."""
+    return Uploaded(list(paths), stamps, {path: files.whole_digest(path) for path in stamps} if reads_files else {})
 
 
 def read_record(folder: Path, uploads: Ids) -> Uploaded | None:
     """Return what these uploads have brought; None if that is not known."""
     with suppress(FileNotFoundError, ValueError, AttributeError, LookupError, TypeError):
         stored = json.loads(read_regular(str(_file_of(folder, uploads)), None, _MAX_RECORD_BYTES) or b"")
-        return Uploaded(list(map(str, stored["paths"])), {path: str(stamp) for path, stamp in stored["files"].items()})
+        files = {path: str(stamp) for path, stamp in stored["files"].items()}
+        digests = {path: str(digest) for path, digest in stored.get("digests", {}).items()}
+        return Uploaded(list(map(str, stored["paths"])), files, digests)
     return None
 
 
@@ -84,8 +98,26 @@ class Sorting:
     databases: list[str] = field(default_factory=list)  #: they stay, although the upload has changed them
 
 
-def sort_files(volume: FolderFiles, present: Stamps, known: Stamps, new: Stamps, listed: SentList) -> Sorting:
+def sort_files(
+    volume: FolderFiles,
+    present: Stamps,
+    record: Uploaded,
+    new: Stamps,
+    new_digest: Callable[[str], str],
+    listed: SentList,
+) -> Sorting:
     """Decide for the `present` files, given those that the earlier uploads have brought and those of the new one."""
+    known, mount_points = record.files, set(listed.mount_points)
+    new_folders = {folder for path in new for folder in parents_of(path)}
+
+    def has_checkout_changed(path: str) -> bool:
+        if path in known and path in new and path in record.digests:
+            return record.digests[path] != new_digest(path)
+        return new.get(path) != known.get(path)
+
+    def is_only_mount_point(path: str) -> bool:
+        is_empty = present[path].startswith("0 ")
+        return is_empty and key_of(path) in mount_points and path not in known and path not in new_folders
 
     def sent_digest(path: str) -> str:
         return listed.files.get(key_of(path), Record()).digest
@@ -95,21 +127,22 @@ def sort_files(volume: FolderFiles, present: Stamps, known: Stamps, new: Stamps,
             return True
         return bool(sent_digest(path)) and sent_digest(path) == volume.digest(path)
 
+    placeholders = set(filter(is_only_mount_point, present))
+    present = {path: stamp for path, stamp in present.items() if path not in placeholders}
     written = {path for path in present if not is_as_it_came(path)}
     live, unused_journals = _databases_among(volume, written, present)
-    new_folders = {folder for path in new for folder in parents_of(path)}
-    sorting = Sorting(databases=sorted(path for path in live if new.get(path) != known.get(path)))
+    sorting = Sorting(databases=sorted(filter(has_checkout_changed, live)))
     for path in sorted(present.keys() - live - unused_journals):
         is_of_checkout = path in known or path in new or path in new_folders or bool(sent_digest(path))
         if path not in written:
             sorting.leaving.add(path)
             sorting.removed += [] if path in new else [path]
-        elif is_of_checkout and not (path in new and new[path] == known.get(path)):
+        elif is_of_checkout and (path not in new or has_checkout_changed(path)):
             sorting.leaving.add(path)
             sorting.replaced_writes.append(path)
     staying_folders = {folder for path in present.keys() - sorting.leaving for folder in parents_of(path)}
     sorting.blocked = sorted(staying_folders & new.keys())
-    changed = {path for path in new if path not in present and new[path] != known.get(path)}
+    changed = {path for path in new if path not in present and has_checkout_changed(path)}
     sorting.arriving = (changed | (sorting.leaving & new.keys())) - live - staying_folders
     return sorting
 

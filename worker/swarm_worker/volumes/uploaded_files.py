@@ -14,11 +14,11 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from stat import S_ISDIR
+from stat import S_ISDIR, S_ISREG
 
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder, write_private
@@ -56,6 +56,7 @@ from swarm_worker.volumes.upload_records import (
     Uploaded,
     has_record,
     read_record,
+    record_of,
     sort_files,
     spare_same_files,
     stamps_of,
@@ -83,7 +84,7 @@ class _Exchange:
     is_undo: bool = False
     is_emptied: bool = False
     files: dict[str, str] | None = None  #: the stamp of each new file, once all are in the volume
-    moves: dict[str, list[str]] | None = None  #: of a partial one: `leaving`, `emptied`, `arriving` and `blocked`
+    moves: dict[str, list[str]] | None = None  #: of a partial one, as `_moves` returns them
 
 
 def keep_upload(staging: Staging, upload_id: str) -> None:
@@ -111,8 +112,11 @@ class UploadedFiles:
         self._home = removed_files_of(folder)
         self._last = _read_note(self._home / _NOTE)
 
-    def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Collection[str]) -> list[str]:
-        """Give the volume this release's uploads, and update its list. Return the paths of those that it lacks."""
+    def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Mapping[str, bool]) -> list[str]:
+        """Give the volume this release's uploads, and update its list. Return the paths of those that it lacks.
+
+        `mount_points` says of each mount inside the volume whether it is a folder.
+        """
         self.finish()
         due = {path: upload.id for path, upload in sent.uploads.items()}
         _check_paths(list(due))
@@ -134,9 +138,9 @@ class UploadedFiles:
     def preview(self, listed: SentList, sent: SentFiles) -> tuple[list[Sorting], Stamps]:
         """Return what the release's uploads or their return would do, and the files that earlier ones have brought."""
         whole = self._with_gone_uploads(listed, sent)
-        sortings = [self._sort(upload_id, listed, whole, ()) for upload_id in self._waiting(listed, whole)]
+        sortings = [self._sort(upload_id, listed, whole, {}) for upload_id in self._waiting(listed, whole)]
         if way := self._way_to(listed, sent):
-            sortings.append(self._sort_for_reversal(way))
+            sortings.append(self._sort_for_reversal(way, listed))
         return sortings, self._known(listed).files
 
     def out_of_reach(self, listed: SentList, sent: SentFiles) -> list[str]:
@@ -188,7 +192,7 @@ class UploadedFiles:
             facts.uploads.add(path=os.fsencode(path), id=upload_id, is_partial=True)
         return SentFiles(sent.entries, facts)
 
-    def _take_waiting(self, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> None:
+    def _take_waiting(self, listed: SentList, sent: SentFiles, mount_points: Mapping[str, bool]) -> None:
         for upload_id in self._waiting(listed, sent):
             (self._home / _place_of(upload_id)).mkdir(mode=0o700, parents=True, exist_ok=True)  # for an empty one
             self._take(upload_id, listed, sent, mount_points)
@@ -213,16 +217,17 @@ class UploadedFiles:
             known = Uploaded(files=self._last.files or {})
         return known or Uploaded()
 
-    def _sort(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> Sorting:
+    def _sort(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Mapping[str, bool]) -> Sorting:
         """Decide for the paths at which an upload is partial."""
         paths = self._with_journals(
             [path for path, one in sent.uploads.items() if one.id == upload_id and one.is_partial]
         )
-        known = self._known(listed).files
-        apart = {*_staying(paths, sent, mount_points, known), *_spared_by_empty(upload_id, sent)}
+        known = self._known(listed)
+        apart = {*_staying(paths, sent, _folders_among(mount_points), known.files), *_spared_by_empty(upload_id, sent)}
         present = _without(stamps_of(self._files, paths), apart)
-        new = _without(stamps_of(FolderFiles(self._home / _place_of(upload_id)), paths), apart)
-        return sort_files(self._files, present, known, new, listed)
+        upload = FolderFiles(self._home / _place_of(upload_id))
+        new = _without(stamps_of(upload, paths), apart)
+        return sort_files(self._files, present, known, new, upload.whole_digest, listed)
 
     def _with_journals(self, named: list[str]) -> list[str]:
         databases = (path for path in named if self._files.digest(path).startswith(SQLITE))
@@ -263,8 +268,8 @@ class UploadedFiles:
             shutil.rmtree(source, ignore_errors=True)
 
     def _move_out(self, exchange: _Exchange) -> None:
-        if exchange.moves:
-            take_out(self._files, self._place(exchange.target), exchange.moves["leaving"], exchange.moves["emptied"])
+        if moves := exchange.moves:
+            take_out(self._files, self._place(exchange.target), moves["leaving"], moves["emptied"], moves["mounted_on"])
         else:
             self._move(exchange, self._files, self._place(exchange.target))
 
@@ -274,11 +279,12 @@ class UploadedFiles:
             self._move(exchange, self._place(exchange.source), self._files)
             return self._present_files(exchange)
         rescue = cache(lambda: FolderFiles(new_place(self._folder, OVERWRITTEN)))
-        blocked = bring_in(self._place(exchange.source), self._files, exchange.moves["arriving"], rescue)
+        source = self._place(exchange.source)
+        blocked = bring_in(source, self._files, exchange.moves["arriving"], exchange.moves["mounted_on"], rescue)
         exchange.moves["blocked"] += blocked
         known = read_record(self._folder, exchange.uploads)
         if known and blocked:  # otherwise they would look deleted by a container
-            write_record(self._folder, exchange.uploads, Uploaded(known.paths, _without(known.files, set(blocked))))
+            write_record(self._folder, exchange.uploads, known.without(set(blocked).__contains__))
         return stamps_of(self._files, set(exchange.moves["arriving"]) - set(blocked))
 
     def _moves(self, sorting: Sorting, paths: list[str], source: str, listed: SentList) -> dict[str, list[str]]:
@@ -289,27 +295,33 @@ class UploadedFiles:
         emptied = (
             folder for folder in around if is_within(folder, paths) and key_of(folder) not in listed.mount_points
         )
+        mount_points = set(listed.mount_points)
+        mounted_on = (path for path in sorting.leaving | sorting.arriving if key_of(path) in mount_points)
         return {
+            "mounted_on": sorted(path for path in mounted_on if _is_regular_or_absent(new, path)),
             "leaving": sorted(sorting.leaving),
             "emptied": sorted(emptied),
             "arriving": sorted(sorting.arriving),
             "blocked": [*sorting.blocked, *(path for path in self._blocked() if not is_within(path, paths))],
         }
 
-    def _note_first_upload(self, sent: SentFiles, mount_points: Collection[str]) -> None:
+    def _note_first_upload(self, sent: SentFiles, mount_points: Mapping[str, bool]) -> None:
         """Record the volume's first files. They are an exchange for none, if the folder was small enough before."""
         if not has_record(self._folder):
-            write_record(self._folder, {}, Uploaded(list(sent.uploads), stamps_of(self._files, sent.uploads)))
+            stamps = stamps_of(self._files, sent.uploads)
+            record = record_of(self._files, sent.uploads, stamps, reads_files=sent.follows_checkout)
+            write_record(self._folder, {}, record)
         if paths := [path for path, upload in sent.uploads.items() if upload.follows_sent_files]:
             target = new_place(self._folder, REMOVED).name
-            exchange = _Exchange(paths, _staying(paths, sent, mount_points), _place_of(""), target, {}, is_emptied=True)
+            staying = _staying(paths, sent, _folders_among(mount_points) if sent.follows_checkout else mount_points)
+            exchange = _Exchange(paths, staying, _place_of(""), target, {}, is_emptied=True)
             exchange.earlier_release = sent.facts.predecessor
             if sent.follows_checkout:
                 exchange.earlier_uploads = {key_of(path): [_UNDONE] for path in paths}
             exchange.files = self._present_files(exchange)
             self._write_note(exchange)
 
-    def _take(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Collection[str]) -> None:
+    def _take(self, upload_id: str, listed: SentList, sent: SentFiles, mount_points: Mapping[str, bool]) -> None:
         named = [path for path, upload in sent.uploads.items() if upload.id == upload_id]
         paths, earlier, last = self._with_journals(named), self._uploads(listed), self._last
         known, sorting = self._known(listed), self._sort(upload_id, listed, sent, mount_points)
@@ -320,7 +332,10 @@ class UploadedFiles:
             kind = REMOVED  # otherwise each build of a large folder would stay on the disk for good
         else:
             kind = OVERWRITTEN
-        staying = _staying(paths, sent, mount_points, known.files if is_partial else ())
+        if is_partial:
+            staying = _staying(paths, sent, _folders_among(mount_points), known.files)
+        else:
+            staying = _staying(paths, sent, mount_points)
         exchange = _Exchange(
             paths=paths,
             staying=[*staying, *_spared_by_empty(upload_id, sent)],
@@ -358,11 +373,13 @@ class UploadedFiles:
         def is_untouched(path: str) -> bool:
             return not is_within(path, exchange.paths) or is_within(path, apart)
 
-        brought = _without(stamps_of(self._place(exchange.source), exchange.paths), {*apart, *blocked})
+        source = self._place(exchange.source)
+        stamps = _without(stamps_of(source, exchange.paths), {*apart, *blocked})
+        brought = record_of(source, (), stamps, reads_files=sent.follows_checkout)
         filled = (path for path, upload in sent.uploads.items() if upload.stamp and path in exchange.paths)
-        files = {path: stamp for path, stamp in known.files.items() if is_untouched(path)}
+        kept = known.without(lambda path: not is_untouched(path))
         others = set(filter(is_untouched, known.paths)) - set(exchange.paths)
-        return Uploaded(sorted({*others, *filled}), files | brought)
+        return Uploaded(sorted({*others, *filled}), kept.files | brought.files, kept.digests | brought.digests)
 
     def _begin(self, exchange: _Exchange) -> None:
         if self._last and not (self._last.is_undo or exchange.is_undo):
@@ -383,7 +400,7 @@ class UploadedFiles:
         """Undo the latest exchange, or take back an undoing."""
         undo = _Exchange(done.paths, done.staying, done.target, "", done.earlier_uploads, is_undo=not done.is_undo)
         if sent.follows_checkout or done.moves:
-            sorting = self._sort_for_reversal([done])
+            sorting = self._sort_for_reversal([done], listed)
             undo.moves = self._moves(sorting, done.paths, done.target, listed)
             undo.earlier_uploads, undo.earlier_release = done.uploads, done.earlier_release
             # The new set takes the place of the one that returns, and the next step may need any other.
@@ -394,17 +411,27 @@ class UploadedFiles:
             undo.target = new_place(self._folder, REMOVED, sparing=[done.target]).name
         self._begin(undo)
 
-    def _sort_for_reversal(self, way: list[_Exchange]) -> Sorting:
+    def _sort_for_reversal(self, way: list[_Exchange], listed: SentList) -> Sorting:
         """Decide as if the files that these exchanges have set aside were a partial upload."""
         present: Stamps = {}
         brought: Stamps = {}
         returning: Stamps = {}
+        place_of: dict[str, FolderFiles] = {}
         for done in way:
             present |= self._present_files(done)
             brought = _without(done.files or {}, returning) | brought
             returning = _without(returning, done.files or {})
-            returning |= stamps_of(FolderFiles(self._home / done.target), done.paths)
-        sorting = sort_files(self._files, present, brought, returning, SentList())
+            place = FolderFiles(self._home / done.target)
+            set_aside = stamps_of(place, done.paths)
+            returning |= set_aside
+            place_of |= dict.fromkeys(set_aside, place)
+
+        def returning_digest(path: str) -> str:
+            return place_of[path].whole_digest(path)
+
+        known = Uploaded(files=brought, digests=self._known(listed).digests)
+        only_mount_points = SentList(mount_points=listed.mount_points)
+        sorting = sort_files(self._files, present, known, returning, returning_digest, only_mount_points)
         sorting.removed.clear()  # they came with the release that is undone
         return sorting
 
@@ -465,6 +492,15 @@ def _encoded(exchange: _Exchange) -> bytes:
 
 def _without(stamps: Stamps, places: Collection[str]) -> Stamps:
     return {path: stamp for path, stamp in stamps.items() if not is_within(path, places)}
+
+
+def _folders_among(mount_points: Mapping[str, bool]) -> list[str]:
+    """A partial exchange can change the file under a mount, which other services may see."""
+    return [path for path, is_folder in mount_points.items() if is_folder]
+
+
+def _is_regular_or_absent(files: FolderFiles, path: str) -> bool:
+    return (status := files.status(path)) is None or S_ISREG(status.st_mode)
 
 
 def _lacking(uploads: Ids, due: dict[str, str]) -> list[str]:
