@@ -2165,16 +2165,22 @@ class LargeFiles(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NOT_APPLIED_FIELD_NUMBER: _builtins.int
+    OF_CHECKOUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def of_checkout(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the paths of the data that every deploy uploads, by `x-files: checkout`"""
+
     def __init__(
         self,
         *,
         not_applied: _abc.Iterable[_builtins.str] | None = ...,
+        of_checkout: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["not_applied", b"not_applied"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["not_applied", b"not_applied", "of_checkout", b"of_checkout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,7 +27,7 @@ from swarm_api.kinds import (
     name_of,
 )
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Config, FileOverwrite, Network, Service, Stack
+from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
@@ -395,13 +395,14 @@ class Deployment:
         written = {name_of(service): service for service in written_services(self._changes)}
         for name in (spec.annotations.name for spec in self._request.services):
             service = written.get(name) or self._before.named(SERVICE, name)
-            paths = shortened(self._mounts.files.too_large[name])
-            if service is None or service.large_files.not_applied == paths:
+            files = self._mounts.files
+            large = LargeFiles(not_applied=shortened(files.too_large[name]), of_checkout=files.always_uploaded[name])
+            if service is None or service.large_files == large:
                 continue
             noted = copy_of(service)
             noted.ClearField("large_files")
-            if paths:
-                noted.large_files.not_applied.extend(paths)
+            if large.ListFields():
+                noted.large_files.CopyFrom(large)
             self._changes.amend(noted)
 
     def _note_restart_keys(self) -> None:

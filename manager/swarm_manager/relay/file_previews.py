@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import PreviewFilesRequest, PreviewFilesResponse
+from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import entry_digest, is_within
 from swarm_api.text._file_names import shown_path
 
@@ -72,6 +73,7 @@ class FilePreviewer:
         warnings: list[str] = []
         held_back: list[str] = []
         unapplied: dict[str, list[str]] = defaultdict(list)  # by service, as its tasks will report them
+        uploads: dict[str, list[str]] = defaultdict(list)
         for (release, volume, node_id), answer in zip(asked, answers, strict=True):
             if answer is None:
                 prepared.warnings.append(
@@ -81,12 +83,12 @@ class FilePreviewer:
                 continue
             prepared.notes += [note for note in _notes(release, volume, answer) if note not in prepared.notes]
             warnings += _warnings(release, volume, answer)
-            if answer.databases:
-                paths = _paths(release, answer.databases)
-                held_back.append(sentences.live_databases(release.mounts[0].mount.target, paths))
+            held_back += _kept_databases(release, answer)
             for wanted, path in product(release.mounts, _paths(release, answer.not_applied)):
                 unapplied[wanted.service].append(shown_path(wanted.mount.target, path))
-        held_back += map(not_applied, unapplied.values())
+            for wanted, path in product(release.mounts, _uploads_of_checkout(release)):
+                uploads[wanted.service].append(shown_path(wanted.mount.target, path))
+        held_back += (not_applied(paths, uploads[service]) for service, paths in unapplied.items())
         prepared.warnings += dict.fromkeys([*held_back, *warnings])
         prepared.held_back += dict.fromkeys(held_back)
         return [(release, answer) for (release, *_), answer in zip(asked, answers, strict=True) if answer]
@@ -140,6 +142,20 @@ async def _serialized(requests: Iterable[PreviewFilesRequest]) -> AsyncIterator[
 def _paths(release: WrittenRelease, in_volume: Iterable[bytes]) -> list[str]:
     is_single_file = bool(release.mounts[0].mount.volume_subpath)
     return ["" if is_single_file else os.fsdecode(path) for path in in_volume]
+
+
+def _uploads_of_checkout(release: WrittenRelease) -> list[str]:
+    return [path for path, upload in release.files.uploads.items() if upload.stamp and release.files.follows_checkout]
+
+
+def _kept_databases(release: WrittenRelease, answer: PreviewFilesResponse) -> Iterator[str]:
+    target, paths = release.mounts[0].mount.target, _paths(release, answer.databases)
+    for upload in _uploads_of_checkout(release):
+        if inside := [path for path in paths if upload in parents_of(path)]:
+            yield sentences.uploaded_databases(target, inside, upload)
+            paths = [path for path in paths if path not in inside]
+    if paths:
+        yield sentences.live_databases(target, paths)
 
 
 def _warnings(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -> Iterator[str]:

@@ -242,7 +242,7 @@ def test_a_large_folder_shrinks_and_grows_again(world, layout):
     large.write({"photo": "b"})
     small = {"page": "v2", "conf": "mine", "photo": "b"}
     (warning,) = large.up({"page": "v2", "old": None, "video": None}).warnings
-    assert "lacks the ignored" in warning
+    assert "This checkout lacks /app/" in warning
     assert large.files() == small
     world.rollback()
     assert large.files() == small | {"page": "v1", "old": "a", "video": LARGE}

@@ -6,6 +6,8 @@ import shutil
 import pytest
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import RollbackStackRequest
+from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.overview.project_files import file_problems
 from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.test_declared_folders import LAYOUTS, LargeSite, copies, site, with_key
@@ -183,7 +185,7 @@ def test_a_small_build_replaces_a_large_one_after_down(world, layout):
     large.write({"photo": "b"})
     world.down(remove_volumes=True)
     (warning,) = large.up({"page": "v2", "old": None, "video": None}).warnings
-    assert "lacks the ignored" in warning
+    assert "This checkout lacks /app/" in warning
     assert large.files() == {"page": "v2", "conf": "mine", "photo": "b"}
     assert is_unchanged(large.up({}))
 
@@ -324,3 +326,37 @@ def test_another_name_of_a_file_with_a_mount_on_it_keeps_its_content(world):
     (world.folder() / "link").hardlink_to(world.folder() / "conf")
     world.up(laptop.edit({"site/conf": "v2"}))
     assert world.files().items() >= {"conf": "v2", "link": "v1"}.items()
+
+
+@whole_or_part
+def test_the_remedy_for_a_large_file_that_is_not_applied_works(world, layout):
+    large = LargeSite(world, *LAYOUTS[layout])
+    large.write({"media/photo": "b"})
+    (warning,) = large.up({"media": "file"}).held_back
+    view, service = world.cluster.snapshot, world.cluster.service("shop_web")
+    assert list(progress(view, service.id, world.cluster.core.now.ToNanoseconds()).folder_warnings) == [warning]
+    (problem,) = file_problems(view, service)
+    for text in (warning, problem.remedy.cli):
+        assert "move away" in text
+        assert "x-files" not in text
+        assert "--overwrite-files" not in text
+    large.write({"media": None})
+    assert not large.up({}).warnings
+    assert large.files()["media"] == "file"
+    assert not problems(world)
+    assert is_unchanged(large.up({}))
+
+
+@whole_or_part
+def test_the_remedy_for_a_database_in_large_data_works(world, layout):
+    large = LargeSite(world, *LAYOUTS[layout])
+    large.write({"db": DATABASE + "live"})
+    (warning,) = large.up({"db": DATABASE + "mine"}).held_back
+    world.up(large.laptop, overwrite_files=warning.partition("--overwrite-files=")[2].split()[0])
+    assert large.files()["db"] == DATABASE + "mine"
+
+
+@pytest.mark.parametrize("layout", ["tracked", "without git"])
+def test_a_large_folder_calls_no_file_ignored_that_is_not(world, layout):
+    (warning,) = LargeSite(world, *LAYOUTS[layout]).up({"old": None}).warnings
+    assert warning.startswith("This checkout lacks /app/old,")

@@ -11,7 +11,14 @@ from swarm_api.text._file_names import listed
 from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.core.data.copies import copies_of, holds_data, place_of, records_of
-from swarm_manager.core.data.unapplied_files import HOW_TO_APPLY, HOW_TO_UPLOAD, files_not_applied, why_not_applied
+from swarm_manager.core.data.unapplied_files import (
+    HOW_TO_APPLY,
+    HOW_TO_MAKE_WAY,
+    HOW_TO_UPLOAD,
+    are_all_uploaded,
+    files_not_applied,
+    why_not_applied,
+)
 from swarm_manager.core.state.snapshot import View
 
 _NAMED_COPIES = 5
@@ -40,13 +47,20 @@ def file_problems(view: View, service: Service) -> Iterator[Problem]:
             severity=SEVERITY_WARNING,
             title=f"{name_of(service)} lacks changes to its files",
             reason=" ".join(reasons),
-            remedy=Remedy(
-                action="Give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, and "
-                "deploy again.",
-                cli="give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, or "
-                f"{HOW_TO_UPLOAD if large else HOW_TO_APPLY}",
-            ),
+            remedy=_how_to_apply(service, paths),
         )
+
+
+def _how_to_apply(service: Service, paths: list[str]) -> Remedy:
+    large = service.large_files
+    if not large.not_applied and are_all_uploaded(paths, large.of_checkout):
+        return Remedy(action=f"{HOW_TO_MAKE_WAY.capitalize()}.", cli=HOW_TO_MAKE_WAY)
+    return Remedy(
+        action="Give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, and "
+        "deploy again.",
+        cli="give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, or "
+        f"{HOW_TO_UPLOAD if large.not_applied else HOW_TO_APPLY}",
+    )
 
 
 def _split(view: View, service: Service, mount: Mount) -> Problem | None:

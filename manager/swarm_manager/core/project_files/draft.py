@@ -58,6 +58,7 @@ class Draft:
         self.new_uploads: dict[str, list[Checkout.Upload]] = {}  #: by folder
         self.large_paths: dict[str, set[str]] = {}  #: where the checkout has data for uploads, by folder
         self.too_large: dict[str, list[str]] = defaultdict(list)  #: the paths of changes that stay behind, by service
+        self.always_uploaded: dict[str, list[str]] = defaultdict(list)  #: the paths of the checkout's data, by service
         self.unused_paths = set(request.overwrite_files)
 
     def places_of(self, folder: SentFolder) -> list[Place]:

@@ -136,6 +136,8 @@ class _LargeFolder:
         arriving = pieces if is_first else asked
         if self._follows_checkout:
             arriving = self._changed_with_journals(pieces) | arriving
+            for place in self._places:
+                draft.always_uploaded[place.service].extend(shown_path(place.target, path) for path in pieces)
         if arriving:
             is_filled = not has_made_volume if self._listed.facts.files else not is_unclaimed
             self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and is_filled)
@@ -184,12 +186,13 @@ class _LargeFolder:
         return any(old != new for old, new in parts)
 
     def _is_missed(self, path: str) -> bool:
-        """Say whether a task lacks the upload that its release names."""
+        """Say whether a task lacks the upload that its release names, or a file of it."""
         view = self._draft.view
         for place in self._places:
             service = view.named(SERVICE, place.service)
             named = {name.rstrip("/") for name in files_not_applied(view, service)} if service else set()
-            if is_within(shown_path(place.target, path), named):
+            shown = shown_path(place.target, path)
+            if is_within(shown, named) or any(is_within(name, {shown}) for name in named):
                 return True
         return False
 

@@ -28,6 +28,14 @@ def live_databases(target: str, paths: Iterable[str]) -> str:
     )
 
 
+def uploaded_databases(target: str, paths: Iterable[str], upload: str) -> str:
+    """Return the sentence for such files in large data, which the flag replaces only as a whole."""
+    return (
+        f"The cluster keeps its database {names(target, paths)}, which containers have changed. Only "
+        f"--overwrite-files={shown_path(target, upload)} replaces it, and sets aside all that the cluster has there."
+    )
+
+
 def replaced_ignored(target: str, paths: Iterable[str]) -> str:
     """Return the sentence for ignored files of a stack that several checkouts deploy."""
     return (
@@ -37,8 +45,8 @@ def replaced_ignored(target: str, paths: Iterable[str]) -> str:
 
 
 def removed_ignored(target: str, paths: Iterable[str], volume: str) -> str:
-    """Return the sentence for files of a written folder that git cannot bring back."""
-    return f"This checkout lacks the ignored {names(target, paths)}, so the deploy removes them. {_way_back(volume)}"
+    """Return the sentence for files of a written folder that git may not bring back: ignored or uploaded ones."""
+    return f"This checkout lacks {names(target, paths)}, so the deploy removes them. {_way_back(volume)}"
 
 
 def replaced_writes(target: str, paths: Iterable[str], volume: str) -> str:

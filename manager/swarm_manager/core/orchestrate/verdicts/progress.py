@@ -93,7 +93,7 @@ def add_file_warnings(report: ServiceProgress, census: Census) -> None:
     report.unsent_files.extend(files_not_applied(census.view, census.service))
     report.folder_warnings.extend(folder_warnings(census.view, census.wanted))
     if report.unsent_files:
-        report.folder_warnings.append(not_applied(report.unsent_files))
+        report.folder_warnings.append(not_applied(report.unsent_files, census.service.large_files.of_checkout))
     if report.unsent_files or census.service.large_files.not_applied:
         report.lacks_files = True
 
