@@ -11,9 +11,8 @@ import shutil
 import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from io import BufferedIOBase
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import BinaryIO, Literal, NamedTuple
 
 from swarm_api.spec._sent_files import BYTECODE_FOLDER, FOLDER, LIST_NAME, SQLITE, Entry, file_digest, link_digest
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
@@ -109,7 +108,10 @@ class FolderFiles:
         if status is None or not stat.S_ISREG(status.st_mode):
             return self.digest(path)
         with self._opened_file(path, _FOR_READING, "rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()[:20]
+            digest = hashlib.sha256()
+            while block := file.read(_BLOCK_BYTES):
+                digest.update(block)
+        return digest.hexdigest()[:20]
 
     def files_below(self, folder: str) -> Iterator[str]:
         """Yield the paths of the files and links in a folder, at any depth."""
@@ -252,7 +254,7 @@ class FolderFiles:
                         os.fsync(handle)
 
     @contextmanager
-    def _opened_file(self, path: str, flags: int, mode: Literal["rb", "wb"]) -> Iterator[BufferedIOBase]:
+    def _opened_file(self, path: str, flags: int, mode: Literal["rb", "wb"]) -> Iterator[BinaryIO]:
         with (
             self._parent_of(path) as (parent, name),
             os.fdopen(os.open(name, flags, 0o600, dir_fd=parent), mode) as file,
@@ -268,7 +270,7 @@ class FolderFiles:
             yield handle, name or "."
 
 
-def _copy(source: BufferedIOBase, target: BufferedIOBase) -> None:
+def _copy(source: BinaryIO, target: BinaryIO) -> None:
     """Write a file's content, owner, mode and time to the disk."""
     status = os.fstat(source.fileno())
     shutil.copyfileobj(source, target, _BLOCK_BYTES)
