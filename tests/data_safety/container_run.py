@@ -1,9 +1,11 @@
 """Containers of Docker's API that bind folders, as docker and compose make them.
 
 The user believes in one machine. So every container that starts must see all that was ever written below its path.
+The exception is a folder that begins elsewhere because the node of its parent is drained, if the user was told so.
 """
 
 import asyncio
+import re
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
@@ -24,7 +26,7 @@ from swarm_api.standalone_pb2 import (
     UpdateContainerRequest,
 )
 from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import FoundData, RestartPolicy
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, FoundData, RestartPolicy
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.errors import RefusedError
 from swarm_worker.core import effects, events
@@ -112,6 +114,7 @@ class FolderHost(Host):
 class FolderWorld(World):
     def __init__(self) -> None:
         self.written: dict[str, set[str]] = defaultdict(set)
+        self.told_apart: dict[str, set[str]] = defaultdict(set)  # by host: folders that its own do not contain
         self.writes_at = "start"  # or `exit`, or `never`
         self._rows = count()
         super().__init__()
@@ -127,7 +130,9 @@ class FolderWorld(World):
         process.is_stopping = False
         for mount in process.task.spec.container.mounts:
             path, name = mount.source, process.task.service_annotations.name
-            wanted = {row for folder, rows in self.written.items() if is_below(folder, path) for row in rows}
+            apart = [inner for inner in self.told_apart[host.name] if not is_below(path, inner)]
+            folders = (folder for folder in self.written if not any(is_below(folder, inner) for inner in apart))
+            wanted = {row for folder in folders if is_below(folder, path) for row in self.written[folder]}
             lacks = f"{name} starts on {host.name} without the files of {path}"
             require(wanted <= host.rows_below(path), "never empty in silence", lacks)
         self._write("start", host, process)
@@ -209,15 +214,26 @@ class ContainerRun(Run):
         """Docker's API waits for the node, and removes a container that finds none."""
         name = spec.annotations.name
         try:
-            self.request(CreateContainerRequest(spec=spec))
+            created = self.request(CreateContainerRequest(spec=spec))
         except RefusedError:
             return False
+        self._note_parting(normpath(spec.task.container.mounts[0].source), " ".join(created.warnings))
         self.world.settle()
         view = self.world.snapshot
         has_node = all(map(is_assigned, view.tasks_of_service(view.named(SERVICE, name).id).values()))
         if not has_node:
             self.request(RemoveContainerRequest(container=name))
         return has_node
+
+    def _note_parting(self, path: str, warnings: str) -> None:
+        """Accept that a host will lack the path, if it is drained or lacks a part already, and a warning names it."""
+        for host in self.world.hosts.values():
+            node, apart = self.world.snapshot.nodes.get(host.node_id), self.world.told_apart[host.name]
+            is_drained = node is not None and node.spec.availability == NODE_AVAILABILITY_DRAIN
+            has_reason = is_drained or any(is_below(inner, path) for inner in apart)
+            is_told = re.search(rf"gets {path} of \w+, not that of [^;]*{host.name}", warnings)
+            if has_reason and is_told and not host.rows_below(path):
+                apart.add(path)
 
     def _check_warning(self, *_: object) -> None:
         """It is about the volumes of a stack."""

@@ -60,6 +60,8 @@ def node_of(run, name):
         "compose-up db /app/data; drain n1; recreate db",
         "compose-up db /app/data; node-rm n1; recreate db",
         "service-create /app/data; compose-up db /app/data",
+        "compose-up db /app; drain n1; compose-up renamed /app/data/",
+        "compose-up db /app; drain n1; run-rm /app/data/base; activate n1; run-rm /app/data",
     ],
 )
 def test_no_container_starts_without_the_data(steps):
@@ -91,6 +93,16 @@ def test_a_new_folder_begins_in_the_project_with_a_warning(run):
     node, warnings = start(run, "db", "/site/data")
     assert node == "n3" and "No node has /site/data" in warnings
     assert start(run, "app", "/site/data", "/site/conf:ro") == ("n3", "")
+
+
+def test_a_new_folder_leaves_the_drained_node_of_its_parent_only_with_a_warning(run):
+    take(run, "compose-up db /app; drain n1")
+    assert start(run, "files", "/app/data") == (
+        "n2",
+        "The container gets /app/data of n2, not that of n1; nothing is copied.",
+    )
+    with pytest.raises(AssertionError, match="db starts on n1 without the files of /app"):
+        take(run, "activate n1")  # the judge has not read that warning
 
 
 def test_a_reader_is_warned_until_a_node_has_the_files(run):
