@@ -53,6 +53,7 @@ from swarm_manager.core.schedule.first_copies import makers_first
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.graphs import reachable
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -295,12 +296,7 @@ def _held_partner(view: View, service_id: str) -> set[str]:
 
 def _stalled_behind(view: View, service_id: str) -> set[str]:
     """Return the services with a stalled update that depend on this one, also through others."""
-    found: set[str] = set()
-    unvisited = [service_id]
-    while unvisited:
-        further = _dependents(view, unvisited.pop()) - found
-        found |= further
-        unvisited += further
+    found = reachable(_dependents(view, service_id), lambda dependent: _dependents(view, dependent))
     return {dependent for dependent in found if view.services[dependent].rollout.stalled}
 
 

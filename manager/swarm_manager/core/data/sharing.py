@@ -25,6 +25,7 @@ from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.data.copies import copies_of
 from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.graphs import reachable
 from swarm_manager.core.state.snapshot import View
 
 #: A slot that no task has: a pattern that matches it means all tasks of the service, not a single one.
@@ -122,13 +123,7 @@ def _needs(view: View, service: Service) -> set[_Need]:
 
 
 def _all_needs(view: View, service: Service) -> set[_Need]:
-    found: set[_Need] = set()
-    unvisited = [service]
-    while unvisited:
-        further = _needs(view, unvisited.pop()) - found
-        found |= further
-        unvisited += (view.services[need.service_id] for need in further)
-    return found
+    return reachable(_needs(view, service), lambda need: _needs(view, view.services[need.service_id]))
 
 
 def _needs_company_of(service: Service, other: Service) -> bool:

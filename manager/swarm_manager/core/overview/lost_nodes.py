@@ -12,6 +12,7 @@ from swarm_manager.core.data.homes import homes
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.routes.memo import Memo
+from swarm_manager.core.state.graphs import reachable
 from swarm_manager.core.state.objects import is_assigned, is_live, proven_since_ns
 from swarm_manager.core.state.snapshot import View
 
@@ -63,12 +64,7 @@ def dependents(view: View, service_ids: set[str]) -> set[str]:
     if not service_ids:
         return set()
     users = _users.get((view.services,), lambda: _users_by_service(view))
-    found, unvisited = set(service_ids), list(service_ids)
-    while unvisited:
-        new = users.get(unvisited.pop(), set()) - found
-        found |= new
-        unvisited.extend(new)
-    return found - service_ids
+    return reachable(service_ids, lambda needed: users.get(needed, ())) - service_ids
 
 
 def supplied_since_ns(view: View, service_id: str) -> int:
