@@ -1,7 +1,7 @@
 """Containers of Docker's API that bind folders, as docker and compose make them.
 
 The user believes in one machine. So every container that starts must see all that was ever written below its path.
-The exception is a folder that begins elsewhere because the node of its parent is drained, if the user was told so.
+The exception is a folder that begins elsewhere because the node of its parent is drained, if a warning says so.
 """
 
 import asyncio
@@ -231,8 +231,8 @@ class ContainerRun(Run):
             node, apart = self.world.snapshot.nodes.get(host.node_id), self.world.told_apart[host.name]
             is_drained = node is not None and node.spec.availability == NODE_AVAILABILITY_DRAIN
             has_reason = is_drained or any(is_below(inner, path) for inner in apart)
-            is_told = re.search(rf"gets {path} of \w+, not that of [^;]*{host.name}", warnings)
-            if has_reason and is_told and not host.rows_below(path):
+            is_warned = re.search(rf"gets {path} of \w+, not that of [^;]*{host.name}", warnings)
+            if has_reason and is_warned and not host.rows_below(path):
                 apart.add(path)
 
     def _check_warning(self, *_: object) -> None:
