@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
@@ -26,6 +26,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
+from swarm_manager.core.data.sharing import with_fellow_users
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.start_order import StartOrder
 from swarm_manager.core.orchestrate.dirty import FREED
@@ -176,10 +177,10 @@ def plan(
 def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") -> tuple[set[str], set[str]]:
     """The part of the dirty set for the next plan, and the rest: adds services until they have `max_tasks` tasks.
 
-    It takes them in the order of their ids, from `first` on and then from the lowest.
+    It takes them in the order of their `turn_of`, from `first` on and then from the lowest.
     """
-    known = (key for key in dirty if _is_service(view, key))
-    services = sorted(known, key=lambda key: (key < first, key))
+    turns = {key: turn_of(view, key) for key in dirty if _is_service(view, key)}
+    services = sorted(turns, key=lambda key: (turns[key] < first, turns[key]))
     now, tasks = dirty.difference(services), 0
     for number, service_id in enumerate(services):
         if tasks >= max_tasks:
@@ -187,6 +188,12 @@ def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") ->
         now.add(service_id)
         tasks += _tasks_to_plan(view, service_id)
     return now, set()
+
+
+def turn_of(view: View, service_id: str) -> str:
+    """Return what orders services that take several plans: the name, as within a plan."""
+    service = view.services.get(service_id)
+    return f"{name_of(service)} {service_id}" if service else service_id
 
 
 def services_to_postpone(view: View, dirty: Dirty, max_tasks: int) -> set[str]:
@@ -201,7 +208,8 @@ def services_to_postpone(view: View, dirty: Dirty, max_tasks: int) -> set[str]:
             services |= {task.service_id for task in view.unassigned.values()}
         services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
     _, later = split_dirty(view, services, max_tasks)
-    return later
+    fellows_in_plan = with_fellow_users(view, later) - later
+    return later - with_fellow_users(view, fellows_in_plan)
 
 
 def _is_service(view: View, object_id: str) -> bool:
@@ -256,6 +264,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     for service_id in {task.service_id for node_id in scope.nodes for task in view.tasks_on_node(node_id).values()}:
         scope.services |= {service_id} | _dependents(view, service_id)
     scope.services |= possible_heirs(view, scope.services)
+    scope.services = with_fellow_users(view, scope.services)
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "rebalances") if covers(s.id) and wants_moves(view, s)}
@@ -363,4 +372,15 @@ def _allocate_gateways(txn: PlanningTransaction, scope: _Scope, assigned: Iterab
         allocate_gateways(txn, network_id, needed[network_id])
 
 
-__all__ = ["ALL", "FREED", "Covers", "Dirty", "Plan", "Timers", "plan", "services_to_postpone", "split_dirty"]
+__all__ = [
+    "ALL",
+    "FREED",
+    "Covers",
+    "Dirty",
+    "Plan",
+    "Timers",
+    "plan",
+    "services_to_postpone",
+    "split_dirty",
+    "turn_of",
+]

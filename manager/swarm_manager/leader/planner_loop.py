@@ -30,7 +30,18 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.orchestrate.dirty import DIRTYING_KINDS, dirty_ids, is_arrival, scheduled
 from swarm_manager.core.orchestrate.slots.budget import repeated_charges
-from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, services_to_postpone, split_dirty
+from swarm_manager.core.planner import (
+    ALL,
+    All,
+    Covers,
+    Dirty,
+    Plan,
+    Timers,
+    plan,
+    services_to_postpone,
+    split_dirty,
+    turn_of,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.errors import BadRequestError, OutcomeUnknownError, RefusedError, TooOldError
@@ -152,7 +163,8 @@ class PlannerLoop:
             return ALL
         due = self._timers.due(self._store.clock.read().now)
         now, later = split_dirty(self._store.snapshot, set(dirty) | due, TASKS_AT_ONCE, self._next_service)
-        self._next_service = min((key for key in later if key > self._next_service), default="")
+        turns = (turn_of(self._store.snapshot, key) for key in later)
+        self._next_service = min((turn for turn in turns if turn > self._next_service), default="")
         self._mark(later)
         return now
 

@@ -9,10 +9,11 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.spec.templates import as_pattern
-from swarm_api.states import is_folder
+from swarm_api.states import is_folder, is_wanted
 from swarm_api.types_pb2 import ExpectedData, Mount
 
 from swarm_manager.core.state.derived import Lookup
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -31,6 +32,14 @@ def checks_data(view: View) -> bool:
 def copy_on(volume: Volume | None, node_id: str) -> Copy | None:
     """Return the volume's copy on a node."""
     return next((copy for copy in volume.data if copy.node_id == node_id), None) if volume else None
+
+
+def is_abandoned(view: View, name: str, copy: Copy) -> bool:
+    """Say whether the scheduler chose the copy's node for tasks that never started with it, and never will."""
+    if copy.state != Copy.STATE_PLANNED or not copy.id:
+        return False
+    coming = (task for task in view.tasks_on_node(copy.node_id).values() if is_live(task) and is_wanted(task))
+    return not any(data.name == name for task in coming for data in task.data)
 
 
 def records_of(view: View, mount: Mount) -> list[Volume]:

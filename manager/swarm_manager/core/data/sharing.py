@@ -8,8 +8,9 @@ Example: `web` and `worker` mount `uploads`, so all their replicas run on one no
 each replica of `web` has its own copy, and `worker` gets one of them.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import cache
 from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
@@ -23,7 +24,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import PortConfig
 
-from swarm_manager.core.data.copies import copies_of
+from swarm_manager.core.data.copies import copies_of, is_abandoned
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.graphs import reachable
 from swarm_manager.core.state.snapshot import View
@@ -45,8 +46,27 @@ _by_volume = Lookup(SERVICE, lambda service: _volume_names(service.spec.task))
 
 
 def new_volumes(view: View, spec: TaskSpec) -> list[str]:
-    """Name the spec's local volumes that have no copy yet."""
-    return [name for name in _volume_names(spec) if not copies_of(view, view.named(VOLUME, name))]
+    """Name the spec's local volumes that have no copy yet, or only abandoned ones, as an interrupted plan leaves."""
+    return [name for name in _volume_names(spec) if _is_new(view, name)]
+
+
+def _is_new(view: View, volume: str) -> bool:
+    return all(is_abandoned(view, volume, copy) for copy in copies_of(view, view.named(VOLUME, volume)))
+
+
+def with_fellow_users(view: View, service_ids: Iterable[str]) -> set[str]:
+    """Add the services with which these begin a volume, also through others. One plan has to place them all."""
+
+    @cache
+    def beginners(volume: str) -> list[str]:
+        return [user.id for user in users_of(view, volume)] if _is_new(view, volume) else []
+
+    def fellows(service_id: str) -> list[str]:
+        service = view.services.get(service_id)
+        volumes = _volume_names(service.spec.task) if service else ()
+        return [user_id for volume in volumes for user_id in beginners(volume)]
+
+    return reachable(service_ids, fellows)
 
 
 def users_of(view: View, volume: str) -> list[Service]:

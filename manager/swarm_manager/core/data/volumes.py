@@ -24,7 +24,7 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.spec.templates import TemplateError, expand
-from swarm_api.states import is_moving, is_standalone, is_wanted
+from swarm_api.states import is_moving, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
 
 from swarm_manager.core.data.claims import (
@@ -45,6 +45,7 @@ from swarm_manager.core.data.copies import (
     copy_on,
     expectation,
     holds_data,
+    is_abandoned,
     is_of_machine,
     is_usable,
     records_of,
@@ -90,7 +91,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
             yield mount.source, nodes
     if mounts and task.slot:
         copies = (found for mount in mounts for found in _named_copies(view, task, mount))
-        if all(_is_abandoned(view, name, copy) for name, copy in copies):
+        if all(is_abandoned(view, name, copy) for name, copy in copies):
             yield from islice(_places_of_companions(view, {mount.source for mount in mounts}, task.slot), 1)
 
 
@@ -111,7 +112,7 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
         own = [(name, copy) for name, copy in own if is_of_machine(view, copy, task.node_id)]
     if not own:
         return _shared_copies(view, task, mount)
-    return [] if all(_is_abandoned(view, name, copy) for name, copy in own) else own
+    return [] if all(is_abandoned(view, name, copy) for name, copy in own) else own
 
 
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
@@ -128,7 +129,7 @@ def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy
             return []
     elif service is not None and is_kept_apart(service):
         found = [(source, copy) for source, copy in found if task.slot and not slots_of(copy, name)]
-    return [] if all(_is_abandoned(view, source, copy) for source, copy in found) else found
+    return [] if all(is_abandoned(view, source, copy) for source, copy in found) else found
 
 
 def can_mount(view: View, task: Task, name: str, copy: Copy) -> bool:
@@ -152,14 +153,6 @@ def _named_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     if mount.volume_driver_opts.get("type") == "tmpfs":  # nothing is lost with its node
         return [(name, copy) for name, copy in found if copy.node_id in view.nodes]
     return found
-
-
-def _is_abandoned(view: View, name: str, copy: Copy) -> bool:
-    """Say whether the scheduler chose the copy's node for tasks that never started with it, and never will."""
-    if copy.state != Copy.STATE_PLANNED or not copy.id:
-        return False
-    coming = (task for task in view.tasks_on_node(copy.node_id).values() if is_live(task) and is_wanted(task))
-    return not any(data.name == name for task in coming for data in task.data)
 
 
 def _former_maker(view: View, name: str, copy: Copy) -> str:
@@ -200,7 +193,7 @@ def _places_of_companions(view: View, names: set[str], slot: int) -> Iterator[tu
     """Yield the volumes and folders next to which new volumes have to begin, with their nodes."""
     together = _mounted_with(view, names)
     for name in sorted(together):
-        copies = (copy for copy in _data_of(view, name) if not _is_abandoned(view, name, copy))
+        copies = (copy for copy in _data_of(view, name) if not is_abandoned(view, name, copy))
         if nodes := frozenset(copy.node_id for copy in copies if copy.node_id in view.nodes):
             yield name, nodes
     users = (
@@ -331,7 +324,7 @@ def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Tas
     data = copy_on(volume, task.node_id)
     replaced = [copy for copy in volume.data if len(volume.data) == 1 or has_claim(copy, claim_of(task))]
     for copy in replaced:
-        if task.slot and copy.node_id != task.node_id and _is_abandoned(txn, mount.source, copy):
+        if task.slot and copy.node_id != task.node_id and is_abandoned(txn, mount.source, copy):
             volume.data.remove(copy)
     if data is None:
         data = volume.data.add(node_id=task.node_id, created_at=txn.now, id=task.id if is_checked else "")

@@ -8,6 +8,7 @@ import pytest
 from swarm_api.objects_pb2 import Cluster, Service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
+from swarm_manager.core import planner
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.state.objects import copy_of
 
@@ -105,7 +106,11 @@ class Deployed(SimulatedCluster):
             service.spec.annotations.name = name
         self.put(*made)
         self.warnings = list(new_replica_warnings(self.snapshot, self.service("web"), 0))
+        self.begin()
         self.run(10)
+
+    def begin(self):
+        """Make the first plans in another way than all at once."""
 
     def tasks(self, name):
         return list(self.snapshot.tasks_of_service(self.service(name).id).values())
@@ -121,8 +126,40 @@ class Deployed(SimulatedCluster):
         return len(set(self.nodes_of(name)))
 
 
-def check(shape, seed):
-    cluster = Deployed(shape.services, seed)
+class DeployedInParts(Deployed):
+    """The deploy is too large for one plan, so each has room for one service."""
+
+    def begin(self):
+        later = set(self.snapshot.services)
+        while later:
+            now, later = planner.split_dirty(self.snapshot, later, max_tasks=1)
+            self.plan_for(now)
+
+    def plan_for(self, dirty):
+        later = planner.services_to_postpone(self.snapshot, dirty, max_tasks=1)
+        made = planner.plan(self.snapshot, self.now, dirty, self._ids, covers=lambda key: key not in later)
+        if made.changes:
+            self.commit(made.changes)
+
+
+class DeployedBeforeAnElection(DeployedInParts):
+    """A new leader finds the deploy, and postpones most of it."""
+
+    def begin(self):
+        self.plan_for(planner.ALL)
+        super().begin()
+
+
+def interrupted_after(changes):
+    class Interrupted(Deployed):
+        def begin(self):
+            self.plan_and_die(changes)
+
+    return Interrupted
+
+
+def check(shape, seed, deployed=Deployed):
+    cluster = deployed(shape.services, seed)
     assert not cluster.snapshot.unassigned
     assert cluster.copies() == shape.copies
     assert bool(cluster.warnings) == shape.is_warned
@@ -138,8 +175,27 @@ def test_a_shape_has_one_outcome(shape, seeds):
         check(SHAPES[shape], seed)
 
 
-def test_services_are_placed_in_an_order_that_no_id_decides():
-    deploys = (Deployed({"web": PLAIN, "db": PLAIN, "mq": PLAIN}, seed) for seed in range(5))
+#: In these, the order of placing matters most. The others are left to the soak.
+SENSITIVE = ("one per node", "with a constrained writer", "with a global service", "with a service that is kept apart")
+SOME_SHAPES = [pytest.param(name, marks=() if name in SENSITIVE else pytest.mark.soak) for name in SHAPES]
+
+
+@pytest.mark.parametrize("shape", SOME_SHAPES)
+@pytest.mark.parametrize("deployed", [DeployedInParts, DeployedBeforeAnElection])
+def test_a_shape_has_its_outcome_also_in_several_plans(shape, deployed):
+    for seed in range(3):
+        check(SHAPES[shape], seed, deployed)
+
+
+@pytest.mark.parametrize("shape", SOME_SHAPES)
+def test_a_shape_has_its_outcome_also_if_only_a_part_of_the_plan_is_committed(shape):
+    for changes in range(1, 7):
+        check(SHAPES[shape], changes, interrupted_after(changes))
+
+
+@pytest.mark.parametrize("deployed", [Deployed, DeployedInParts, DeployedBeforeAnElection])
+def test_services_are_placed_in_an_order_that_no_id_decides(deployed):
+    deploys = (deployed({"web": PLAIN, "db": PLAIN, "mq": PLAIN}, seed) for seed in range(5))
     assert len({tuple(cluster.nodes_of(name)[0] for name in ("web", "db", "mq")) for cluster in deploys}) == 1
 
 
