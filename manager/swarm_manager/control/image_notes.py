@@ -45,12 +45,29 @@ def note_sharers(request: DeployStackRequest) -> list[str]:
     return [name for name in names if request.as_compose and is_in(request.name, name)]
 
 
-def latest_digest(view: View, service: str, image: str, sharers: Iterable[str]) -> str:
-    """Return the image's digest in the service's note, or in that of a later build or pull for one of the sharers."""
-    others = filter(None, (note_of(view, name) for name in sharers))
-    notes = [note_of(view, service), *(note for note in others if RENEWED_LABEL not in note.spec.annotations.labels)]
-    of_image = (note for note in filter(None, notes) if noted_digest(note, image) and not is_down_note(note))
-    return noted_digest(max(of_image, key=lambda note: note.meta.version.index, default=None), image)
+def shared_notes(view: View, sharers: Iterable[str]) -> dict[str, Config]:
+    """Return, for each image, the note of its latest build or pull for one of the sharers."""
+    notes = filter(None, (note_of(view, name) for name in sharers))
+    latest: dict[str, Config] = {}
+    for note in notes:
+        image = noted_pin(note).rpartition("@")[0]
+        if _is_offer(note, image) and RENEWED_LABEL not in note.spec.annotations.labels:
+            latest[image] = max(latest.get(image, note), note, key=_version)
+    return latest
+
+
+def latest_digest(view: View, service: str, image: str, shared: Mapping[str, Config]) -> str:
+    """Return the image's digest in the service's note, or in a later one of the `shared_notes`."""
+    notes = filter(None, [note_of(view, service), shared.get(image)])
+    return noted_digest(max((note for note in notes if _is_offer(note, image)), key=_version, default=None), image)
+
+
+def _is_offer(note: Config, image: str) -> bool:
+    return bool(noted_digest(note, image)) and not is_down_note(note)
+
+
+def _version(note: Config) -> int:
+    return note.meta.version.index
 
 
 def note_pulls(view: View, changes: ChangeSetBuilder, request: DeployStackRequest) -> list[str]:

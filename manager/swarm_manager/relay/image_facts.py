@@ -12,16 +12,17 @@ from swarm_api.images.image_names import digest_in, is_digest, listed_name, pars
 from swarm_api.images.notes import service_in
 from swarm_api.images.registry_logins import login_name
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Node, Service
+from swarm_api.objects_pb2 import Config, Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform, RegistrySources
 
-from swarm_manager.control.image_notes import latest_digest, note_of
+from swarm_manager.control.image_notes import latest_digest, note_of, shared_notes
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import has_run_with
+from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import sentence
@@ -65,6 +66,7 @@ class ImageFacts:
         self.new_login: SecretSpec | None = None  # it comes with the request, and is not stored yet
         self.deployed_logins: dict[str, SecretSpec] = {}  # likewise those of a deploy, by their names
         self.note_sharers: list[str] = []  # the services whose builds and pulls count for each other
+        self._shared_notes: Memo[dict[str, Config]] = Memo()
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
 
@@ -99,7 +101,9 @@ class ImageFacts:
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service."""
-        return latest_digest(self._store.snapshot, service, image, self.note_sharers)
+        view, sharers = self._store.snapshot, self.note_sharers
+        shared = self._shared_notes.get((view.configs, sharers), lambda: shared_notes(view, sharers))
+        return latest_digest(view, service, image, shared)
 
     def copies(self, image: str) -> Copies | None:
         """What nodes have under a name."""
