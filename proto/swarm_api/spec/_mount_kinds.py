@@ -31,6 +31,10 @@ class MountKind(Enum):
 
 #: The kinds whose files a later task needs, and finds only on the same node.
 LOCAL_DATA = (MountKind.VOLUME, MountKind.NODE_FOLDER)
+#: The paths whose files a later task may miss. Guards count programs too, because only their paths mark them as such.
+NODE_PATHS = (MountKind.NODE_FOLDER, MountKind.ANY_NODE_FOLDER, MountKind.PROGRAM)
+#: The volumes without a name in the spec, which each task begins anew until one is written.
+UNNAMED_VOLUMES = (MountKind.ANONYMOUS_VOLUME, MountKind.PROJECT_FOLDER)
 
 
 def kind_of(mount: Mount) -> MountKind:

@@ -13,8 +13,8 @@ from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import DumpLoader, RestoreProgress
 from swarm_api.objects_pb2 import Task
 from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.archives import archives_of
-from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.types_pb2 import Mount
 
@@ -134,7 +134,7 @@ class DumpLoads(BackupHooks):
                 folder = (await volumes.inspect(self._engine, mount.source)).mountpoint
                 return await asyncio.to_thread(harmless, mount, folder)
             return Mount(type=Mount.TYPE_TMPFS, target=mount.target, read_only=True)
-        if mount.volume_driver_opts or not is_local(mount):  # its data are elsewhere
+        if mount.volume_driver_opts or kind_of(mount) is not MountKind.VOLUME:  # its data are elsewhere
             return await asyncio.to_thread(harmless, mount)
         return Mount(type=Mount.TYPE_VOLUME, target=mount.target, inherited=mount.inherited)
 

@@ -6,6 +6,7 @@ from hashlib import sha256
 from swarm_api.backup_restore_state_pb2 import LoadedVolume
 from swarm_api.node_backups_pb2 import TaskCommand
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec._mount_kinds import UNNAMED_VOLUMES, kind_of
 from swarm_api.spec.anonymous_volumes import is_disposable
 from swarm_api.spec.host_paths import canonical, is_below
 from swarm_api.specs_pb2 import ContainerSpec
@@ -37,7 +38,7 @@ def unmounted_paths(spec: ContainerSpec, of_image: Collection[str]) -> list[str]
 
 def _is_new_folder(mount: Mount) -> bool:
     is_plain = mount.volume_driver in ("", "local") and not mount.volume_driver_opts
-    return mount.type == Mount.TYPE_VOLUME and is_plain and not mount.source and not mount.read_only
+    return kind_of(mount) in UNNAMED_VOLUMES and is_plain and not mount.read_only
 
 
 def mount_new_volumes(task: Task, paths: Collection[str], restore_id: str, dump_of: str) -> Iterator[LoadedVolume]:

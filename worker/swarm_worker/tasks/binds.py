@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from swarm_api.files._presence import is_there
 from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.host_paths import canonical, data_folder, detour, folder_of
+from swarm_api.spec._mount_kinds import NODE_PATHS, kind_of
+from swarm_api.spec.host_paths import canonical, detour, folder_of
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
@@ -46,11 +47,11 @@ def provide_sources(task: Task, hostname: str) -> None:
             continue
         is_only_node = mount.bind_create_on_only_node and task.on_only_node
         # An empty folder cannot stand for the files that a container read on its earlier node.
-        had_files = is_standalone(task) and task.replaces and mount.read_only and data_folder(mount)
+        had_files = is_standalone(task) and task.replaces and mount.read_only and kind_of(mount) in NODE_PATHS
         is_asked_for = mount.bind_create_source and not had_files
         if not (is_asked_for or is_only_node or canonical(mount.source) in task.folders_to_make):
             remedy = "create it there, or choose the node with a constraint such as node.hostname==NAME"
-            if mount.bind_create_on_only_node and data_folder(mount):
+            if mount.bind_create_on_only_node and kind_of(mount) in NODE_PATHS:
                 remedy = f"deploy the stack again, {remedy}"
             raise RefusedError(f"{mount.source} does not exist on node {hostname}: {remedy}")
         try:

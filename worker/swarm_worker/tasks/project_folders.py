@@ -13,6 +13,7 @@ from pathlib import Path
 from swarm_api.files.machine_files import on_machine
 from swarm_api.naming import CONFIG_KEY
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec._mount_kinds import UNNAMED_VOLUMES, kind_of
 from swarm_api.spec._sent_files import Entry, SentFiles, entry_digest, paths_to_overwrite
 from swarm_api.spec.archives import archives_of, join
 from swarm_api.spec.host_paths import canonical, is_below
@@ -62,7 +63,7 @@ def without_unfilled_volumes(container: ContainerSpec) -> None:
     """Let a container that is no task have read-only copies of the files, where it would get an empty volume."""
     targets = archives_of(container)
     for mount in [mount for mount in container.mounts if mount.target in targets]:
-        if mount.type == Mount.TYPE_VOLUME and not (mount.source or mount.volume_driver_opts):
+        if kind_of(mount) in UNNAMED_VOLUMES and not mount.volume_driver_opts:
             container.mounts.remove(mount)
 
 

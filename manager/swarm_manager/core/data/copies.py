@@ -6,6 +6,7 @@ from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.spec.templates import as_pattern
@@ -44,7 +45,7 @@ def is_abandoned(view: View, name: str, copy: Copy) -> bool:
 
 def records_of(view: View, mount: Mount) -> list[Volume]:
     """Return what the state has of the mount's volume or folder; for a template, of each name that it may become."""
-    if mount.project_folder and not mount.source:
+    if kind_of(mount) is MountKind.PROJECT_FOLDER:
         return _by_project_folder.find(view, mount.project_folder)
     return records_named(view, mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount))
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE
-from swarm_api.spec._mount_kinds import MountKind, kind_of
-from swarm_api.spec.host_paths import canonical, data_folder, with_parents
+from swarm_api.spec._mount_kinds import NODE_PATHS, MountKind, kind_of
+from swarm_api.spec.host_paths import canonical, with_parents
 from swarm_api.spec.project_folders import is_volume_for
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
@@ -123,8 +123,8 @@ def has_data(view: View, mount: Mount) -> bool:
 
 
 def _holds_data(view: View, service: str, mount: Mount) -> bool:
-    if mount.type == Mount.TYPE_BIND:
-        is_for_data = bool(data_folder(mount)) and (not mount.read_only or has_data(view, mount))
+    if kind_of(mount) in NODE_PATHS:
+        is_for_data = not mount.read_only or has_data(view, mount)
         return is_for_data and may_have_run(view, service)
     if mount.project_folder:
         return has_data(view, mount)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.spec._mount_kinds import MountKind, kind_of
+from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import has_one_task
 from swarm_api.types_pb2 import Mount
@@ -37,7 +37,7 @@ def new_replica_warnings(view: View, service: Service, replicas_before: int) -> 
     for mount in service.spec.task.container.mounts:
         if kind_of(mount) is MountKind.VOLUME:
             yield from _about_volume(view, service, mount, replicas_before)
-        elif data_folder(mount) and not mount.read_only and replicas_before:
+        elif writable([mount], MountKind.NODE_FOLDER, MountKind.ANY_NODE_FOLDER) and replicas_before:
             yield from _about_folder(view, service, data_folder(mount))
     yield from _about_new_volumes(view, service)
     yield from _about_anonymous_volumes(view, service)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec._mount_kinds import MountKind, kind_of
+from swarm_api.spec._mount_kinds import NODE_PATHS, MountKind, writable
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.spec.written_data import describe_data
@@ -44,8 +44,6 @@ def _written(spec: ServiceSpec) -> set[tuple[str, str]]:
     """Return the volumes and folders with their targets, except those that are named after the service."""
     return {
         (data_folder(mount) or mount.source, canonical(mount.target))
-        for mount in spec.task.container.mounts
-        if not mount.read_only
-        and (kind_of(mount) is MountKind.VOLUME or data_folder(mount))
-        and ".Service." not in mount.source
+        for mount in writable(spec.task.container.mounts, MountKind.VOLUME, *NODE_PATHS)
+        if ".Service." not in mount.source
     }

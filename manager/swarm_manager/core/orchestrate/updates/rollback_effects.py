@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
-from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import Service
-from swarm_api.types_pb2 import Mount
+from swarm_api.spec._mount_kinds import MountKind, of_kind
 
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
@@ -24,9 +23,7 @@ def runs_old_version(before: View, after: View, service: Service) -> bool:
 def own_volumes(service: Service) -> set[str]:
     """Return the names of the service's volumes that a node would make empty if it lacked them."""
     mounts = () if service.pending_delete else service.spec.task.container.mounts
-    named = (mount for mount in mounts if mount.type == Mount.TYPE_VOLUME and mount.source)
-    local = (mount for mount in named if mount.volume_driver in LOCAL_VOLUME_DRIVERS)
-    return {mount.source for mount in local if not mount.volume_driver_opts}
+    return {mount.source for mount in of_kind(mounts, MountKind.VOLUME) if not mount.volume_driver_opts}
 
 
 def released_dependents(before: View, after: View, service: Service) -> Iterator[Service]:
