@@ -80,6 +80,8 @@ def test_a_folder_that_holds_its_service_needs_no_warning(shop):
         ("type=bind,src=/srv/app", "that node's own folder /srv/app"),
         ("src=part-{{.Task.Slot}}", "an empty volume part-{{.Task.Slot}}"),
         ("type=bind,src=/srv/app,readonly", None),
+        ("type=bind,src=/usr/bin/tool", None),
+        ("type=bind,src=/srv/{{.Task.ID}}", None),
         ("src=far,volume-driver=cloud", None),
     ],
 )
