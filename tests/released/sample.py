@@ -74,6 +74,7 @@ STORED = (
     "stack history shop",
     "stack history blog",
     "stack history notes",
+    "stack history album",
     "stack follow blog",
     "volume ls",
     "user ls",

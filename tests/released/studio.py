@@ -2,8 +2,9 @@
 
 The stack `blog` follows the repository and is autoscaled. The stack `wiki` has a folder that its container has written,
 and one that it has not. From 0.6 on, the stack `notes` comes from a checkout of git, and a deploy has set files aside
-in its written folder. The repository, the projects and the node's volumes for their folders are kept in the folder of
-`site.py`, whose backup target and certificate this part uses.
+in its written folder. From 0.7 on, the stack `album` has a written folder with each value of `x-files`.
+The repository, the projects and the node's volumes for their folders are kept in the folder of `site.py`, whose backup
+target and certificate this part uses.
 """
 
 import json
@@ -36,6 +37,13 @@ NOTES_SET_ASIDE = {
     "unused.py": "first",
     "settings.conf": "by the container",
     "archive/index": "first",
+}
+#: The files of the album's container in a record.
+ALBUM_FILES = {
+    "dist/index.html": "second",
+    "dist/cache.txt": "by the container",
+    "photos/cover.txt": "first",
+    "photos/new.txt": "by the container",
 }
 _FOLDER = f"{FOLDER}/studio"
 _VOLUMES = "/var/lib/docker/volumes"
@@ -110,6 +118,23 @@ _SECOND_NOTES = """
 git rm --force app/unused.py
 echo second | tee app/main.py app/settings.conf app/archive/index
 """
+_ALBUM = f"""
+services:
+  web:
+    image: {IMAGE}
+    command: httpd -f
+    stop_signal: SIGKILL
+    deploy: {{update_config: {{monitor: 100ms}}}}
+    volumes:
+      - {{type: bind, source: ./dist, target: /dist, x-files: checkout}}
+      - {{type: bind, source: ./photos, target: /photos, x-files: cluster}}
+"""
+_FIRST_ALBUM = f"""
+mkdir -p album/dist album/photos
+cd album
+echo {shlex.quote(_ALBUM)} > compose.yaml
+echo first | tee dist/index.html photos/cover.txt
+"""
 
 
 class Studio:
@@ -125,6 +150,7 @@ class Studio:
         self._make_blog()
         self._make_wiki()
         self._make_notes()
+        self._make_album()
 
     def serve_repository(self) -> None:
         """Start the git server, and have the host trust it."""
@@ -172,10 +198,20 @@ class Studio:
         """Return the format of the notes' `.raftswarm-sent`."""
         return json.loads(self._inside("notes_web", "cat app/.raftswarm-sent"))["format"]
 
+    def deploy_album(self, edits: str = "") -> None:
+        """Run a script in the album's project, and deploy that."""
+        self._shell(f"cd album; {edits}")
+        self._sample.run(f"up -f {_FOLDER}/album/compose.yaml")
+
+    def album_files(self) -> dict[str, str]:
+        """Return the text of each file in both folders, without Raftswarm's own."""
+        return _texts(self._inside("album_web", f"find dist photos {_PRINT_TEXTS}"))
+
     def save_volumes(self) -> None:
         """Keep the projects' volumes with what the node has put next to their files, and with times in nanoseconds."""
-        self._shell("docker volume inspect $(docker volume ls -q -f name=^wiki_ -f name=^notes_) > volumes.json")
-        self._shell(f"cd {_VOLUMES}; tar --format=posix -cf {_FOLDER}/volumes.tar wiki_* notes_*")
+        names = "$(docker volume ls -q -f name=^wiki_ -f name=^notes_ -f name=^album_)"
+        self._shell(f"docker volume inspect {names} > volumes.json")
+        self._shell(f"cd {_VOLUMES}; tar --format=posix -cf {_FOLDER}/volumes.tar wiki_* notes_* album_*")
 
     def unpack_volumes(self) -> None:
         """Give the host's engine the saved volumes."""
@@ -207,6 +243,14 @@ class Studio:
         self.deploy_notes(_SECOND_NOTES, "--overwrite-files=/app/settings.conf --overwrite-files=/app/archive")
         assert self.notes_files() == NOTES_FILES, self.notes_files()
         assert self.notes_set_aside() == NOTES_SET_ASIDE, self.notes_set_aside()
+
+    def _make_album(self) -> None:
+        self._shell(_FIRST_ALBUM)
+        self.deploy_album()
+        self._inside("album_web", "echo by the container | tee dist/index.html dist/cache.txt photos/new.txt")
+        self._sample.swarm.wait(lambda: len(self._written_volumes("album")) == 2, "the report of the writes", 120)
+        self.deploy_album("echo second | tee dist/index.html photos/cover.txt")
+        assert self.album_files() == ALBUM_FILES, self.album_files()
 
     def _written_volumes(self, stack: str) -> list[str]:
         return [name for name in self._sample.run("volume ls -q").split() if name.startswith(f"{stack}_")]
