@@ -34,9 +34,9 @@ def with_key(checkout, whose, **keys):
     return checkout
 
 
-def copies(world):
+def copies(world, service="web"):
     """Return all that the read-only copies of the service have."""
-    files = world.cluster.service("shop_web").spec.task.container.configs
+    files = world.cluster.service(f"shop_{service}").spec.task.container.configs
     return b"".join(world.cluster.snapshot.configs[file.config_id].spec.data for file in files)
 
 

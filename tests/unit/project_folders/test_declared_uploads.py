@@ -11,7 +11,17 @@ from swarm_manager.core.overview.project_files import file_problems
 from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.test_declared_folders import LAYOUTS, LargeSite, copies, site, with_key
-from tests.unit.project_folders.world import DATABASE, LARGE, bind, change, files_in, is_unchanged, make_large, problems
+from tests.unit.project_folders.world import (
+    DATABASE,
+    LARGE,
+    bind,
+    change,
+    files_in,
+    is_unchanged,
+    make_large,
+    problems,
+    set_aside,
+)
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 whole_or_part = pytest.mark.parametrize("layout", ["ignored", "next to code"])
@@ -360,3 +370,37 @@ def test_the_remedy_for_a_database_in_large_data_works(world, layout):
 def test_a_large_folder_calls_no_file_ignored_that_is_not(world, layout):
     (warning,) = LargeSite(world, *LAYOUTS[layout]).up({"old": None}).warnings
     assert warning.startswith("This checkout lacks /app/old,")
+
+
+@pytest.mark.parametrize(("was_read_only", "readers"), [(False, ["worker"]), (True, ["web", "worker"])])
+def test_a_new_reader_begins_with_the_deployed_files(world, was_read_only, readers):
+    world.up(site(world, "laptop", {"keys": "prod"}, None, ignored=[], read_only=was_read_only))
+    clone = site(world, "clone", {"keys": "dev"}, "cluster", ignored=[])
+    clone.compose({name: {"volumes": [bind("./site", "/app", "cluster", read_only=True)]} for name in readers})
+    world.up(clone, allow_mount_changes=True)
+    assert b"prod" in copies(world, "worker")
+
+
+def test_a_large_file_next_to_code_is_not_uploaded_for_a_mount_that_takes_any_node(world):
+    mount = bind(".", "/app", "checkout") | {"x-any-node": True}
+    laptop = world.checkout("laptop", {"code": "v1"}, ["video"], mount)
+    make_large(laptop.folder / "video")
+    world.up(laptop)
+    assert not world.cluster.snapshot.volumes
+    assert b"v1" in copies(world)
+
+
+def test_a_first_upload_speaks_of_nothing_that_is_set_aside(world):
+    laptop = site(world, "laptop", {"page": "v1"}, None)
+    make_large(laptop.folder / "site/video")
+    assert "set aside" not in " ".join(world.up(laptop, dry_run=True).notes)
+    world.up(laptop)
+    assert "/app is set aside" in " ".join(world.up(laptop, overwrite_files="/app", dry_run=True).notes)
+
+
+def test_an_uploaded_file_that_a_container_has_changed_goes_with_a_warning(world):
+    large = LargeSite(world, *LAYOUTS["ignored"])
+    large.write({"old": "program"})
+    assert "Containers have changed /app/old," in " ".join(large.up({"old": None}).warnings)
+    assert "old" not in large.files()
+    assert set_aside(world)["old"] == "program"

@@ -25,6 +25,12 @@ def user(replicas=1, *, after=(), volumes=("store",), read_only=False, placement
     return spec
 
 
+def container():
+    spec = user()
+    spec.task.standalone.SetInParent()
+    return spec
+
+
 def affinity(service, **fields):
     return {"affinities": [{"kind": "service", "pattern": service, **fields}]}
 
@@ -74,6 +80,7 @@ SHAPES = {
     "with a schedule": separate(
         web=user(3), backup=user(replicated_job={"max_concurrent": 1}, schedule={"expression": "0 3 * * *"})
     ),
+    "with a standalone container": separate(web=user(3), tool=container()),
     "with a service without replicas": separate(web=user(3), backup=user(0)),
     "one per node": separate(web=user(3, placement=ONE_PER_NODE), backup=user()),
     "both one per node": separate(web=user(3, placement=ONE_PER_NODE), agent=user(3, placement=ONE_PER_NODE)),
