@@ -107,8 +107,8 @@ class WrittenFolders:
         return any(path in self.folders.written and not files.is_file(path) for path in related)
 
     def _is_for_data(self, file: Path) -> bool:
-        """Say whether a single file is empty or a database. Any other stays in the node's memory, as a secret does."""
-        if self.folders.belongs_to_cluster(file):
+        """Say whether a single file has `x-files`, is empty or is a database. Any other stays in the node's memory."""
+        if file in self.folders.whose:
             return True
         with suppress(OSError):
             data = self.carried.files.read(file, MAX_ARCHIVE_BYTES)

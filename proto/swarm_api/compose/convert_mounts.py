@@ -1,10 +1,14 @@
 """Volumes and tmpfs of a service as mounts."""
 
+import math
+import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose._convert_recreation import add_recreation
@@ -114,6 +118,32 @@ def _check_files_key(mount: Mount, whose: int | None, folders: DataFolders, plac
         raise place.error("'x-files: cluster' keeps what containers write, and 'x-any-node: true' drops it; choose one")
 
 
+def _require_own_mounts(
+    bind: ProjectBind, carried: CarriedFiles, folders: DataFolders, place: Section, folder: Path
+) -> None:
+    """Refuse to show a path with `x-files` as a part of this mount's files, which would be a second copy of it."""
+    nests_folders = bind.source in folders.written and not bind.takes_any_node
+    lines = []
+    for path, target in folders.keyed_inside(bind):
+        if nests_folders and not carried.files.is_file(path):
+            continue
+        word = next(word for word, value in _FILES_VALUES.items() if value == folders.whose[path])
+        keys: dict[str, object] = {
+            "type": "bind",
+            "source": f"./{os.path.relpath(path, folder)}",
+            "target": target,
+            _FILES_KEY: word,
+        }
+        if bind.read_only or path not in folders.written:
+            keys["read_only"] = True
+        lines.append(yaml.safe_dump(keys, default_flow_style=True, sort_keys=False, width=math.inf).strip())
+    if lines:
+        raise place.error(
+            "would show a second copy of what has 'x-files' in another mount; "
+            f"add to this service's volumes: {', '.join(lines)}"
+        )
+
+
 def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMount]:
     """Yield the writable form of the converted services' folders. It takes only the room that they have left."""
     if not carried.sent:
@@ -179,10 +209,12 @@ def _mount_from_project(
     bind = ProjectBind(source, mount.target, frozenset(mounted), mount.read_only, mount.bind_any_node)
     inside = list(data_folders.inside(source, mount.target, mounted))
     place.warnings.attempt(partial(_require_sent, mount, carried, data_folders, place))
+    if not stays:
+        place.warnings.attempt(partial(_require_own_mounts, bind, carried, data_folders, place, folder))
     references: list[ConfigReference] = []
     remark = None
     if source in data_folders.volumes:
-        _replace_by_volume(mount, carried, folder, place)
+        _replace_by_volume(mount, carried, folder, place, has_key=source in data_folders.whose)
     else:
         mount.bind_create_source = False  # an empty folder cannot stand for the user's files
         if not stays:
@@ -191,14 +223,15 @@ def _mount_from_project(
             references, remark = _carry(mount, carried, folder, place, mounted, as_archive=as_archive)
         if source in data_folders.whose and not references:
             data_folders.too_large_for_copies.add(source)
-        if references and carried.files.is_file(source):
+        if references and carried.files.is_file(source) and source not in data_folders.whose:
             _say_if_written_elsewhere(source, data_folders, folder, place)
     spec.task.container.configs.extend(references)
     # The whole project is mounted for its code: every service's data would tie all of them to one node.
     can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
+    with_key = {target for _, target in data_folders.keyed_inside(bind)}
     for name, target in inside:
         is_only_writer = not (mount.source or bind.read_only) and data_folders.is_only_read(name)
-        if can_nest or is_only_writer:
+        if can_nest or is_only_writer or target in with_key:
             _nest(carried, spec, mount, _folder_volume(carried, name, target, read_only=bind.read_only), place)
         else:
             place.warnings.add(place.position, f"does not show the data of the volume {name} at {target}.")
@@ -249,9 +282,11 @@ def _folder_volume(carried: CarriedFiles, name: str, target: str, *, read_only: 
     return mount
 
 
-def _replace_by_volume(mount: Mount, carried: CarriedFiles, folder: Path, place: Section) -> None:
+def _replace_by_volume(mount: Mount, carried: CarriedFiles, folder: Path, place: Section, *, has_key: bool) -> None:
     name = carried.volume_for(Path(mount.source), folder)
     mount.CopyFrom(_folder_volume(carried, name, mount.target, read_only=mount.read_only))
+    if has_key:  # only the manager knows what the path gets
+        return
     place.warnings.note(
         place.position,
         f"names a folder that is missing or empty: the data go to the volume {mount.source}, on the task's node.",
@@ -262,7 +297,8 @@ def _nest(carried: CarriedFiles, spec: ServiceSpec, outer: Mount, inner: Mount, 
     if len(carried.nested) == _MAX_NESTED:
         raise place.error(f"more than {_MAX_NESTED} mounted folders lie in others; mount fewer", kind=TooLargeError)
     inner.volume_no_copy = True  # its first files and its owner come from the service that names it
-    carried.nested.append(NestedMount(service=spec.annotations.name, mount=inner, outer_volume=outer.source))
+    outer_volume = outer.source if outer.type == Mount.TYPE_VOLUME else ""
+    carried.nested.append(NestedMount(service=spec.annotations.name, mount=inner, outer_volume=outer_volume))
 
 
 def _carry(

@@ -82,10 +82,20 @@ class DataFolders:
 
     def inside(self, source: Path, target: str, targets: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield the volume and the target of each folder inside a mounted one, unless another mount hides it."""
-        for path in self._inside.get(source, ()):
-            place = posixpath.join(target, path.relative_to(source))
-            if next((parent for parent in with_parents(place) if parent in targets), target) == target:
-                yield self.volumes[path], place
+        for path, place in _shown(self._inside.get(source, ()), source, target, targets):
+            yield self.volumes[path], place
+
+    def keyed_inside(self, bind: ProjectBind) -> Iterator[tuple[Path, str]]:
+        """Yield each path with `x-files` inside a mounted folder, and its target, unless another mount hides it."""
+        paths = sorted(path for path in self.whose if bind.source in path.parents)
+        return _shown(paths, bind.source, bind.target, bind.targets)
+
+
+def _shown(paths: Iterable[Path], source: Path, target: str, targets: Collection[str]) -> Iterator[tuple[Path, str]]:
+    for path in paths:
+        place = posixpath.join(target, path.relative_to(source))
+        if next((parent for parent in with_parents(place) if parent in targets), target) == target:
+            yield path, place
 
 
 def _by_parent(paths: Iterable[Path]) -> dict[Path, list[Path]]:

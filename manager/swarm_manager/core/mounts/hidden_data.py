@@ -13,7 +13,7 @@ from typing import NamedTuple
 from swarm_api.kinds import SERVICE
 from swarm_api.spec._mount_kinds import NODE_PATHS, MountKind, kind_of
 from swarm_api.spec.host_paths import canonical, with_parents
-from swarm_api.spec.project_folders import is_volume_for
+from swarm_api.spec.project_folders import folder_of_mount, is_volume_for
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
@@ -77,6 +77,10 @@ def hidden_data(view: View, service: str, old: ContainerSpec, new: ContainerSpec
 def _cause(had: _Backing, gets: _Backing) -> str:
     if had.text == _SENT_FILES:
         return " (the folder of the project is missing or empty)"
+    if gets.text == _SENT_FILES and had.mount and had.mount.volume_subpath and folder_of_mount(had.mount):
+        return (
+            " (to keep what containers wrote, give the mount 'x-files', or first copy the file out with 'swarm-cli cp')"
+        )
     if gets.text == _SENT_FILES or _is_same_folder(had.mount, gets.mount):
         return " (a folder of the project is a volume only while it is writable, and can be sent)"
     return ""

@@ -13,7 +13,6 @@ from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Remedy
 
 from swarm_manager.core.data.copies import folder_copies_by_age
-from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.earlier_clients import pack_copies
@@ -79,7 +78,7 @@ def keep_declared_volumes(draft: Draft) -> None:
     """Let a folder keep its volume although it is only read, and has become small enough for read-only copies."""
     asked = {(wanted.service, wanted.mount.target) for wanted in draft.request.folder_mounts}
     for folder in draft.request.sent_folders:
-        if not (folder.listing.checkout.files and has_volume(draft.view, folder.name)):
+        if not (folder.listing.checkout.files and draft.has_volume_for(folder)):
             continue
         for place in draft.places_of(folder):
             if place.is_nested or place.takes_any_node or (place.service, place.target) in asked:

@@ -14,8 +14,10 @@ from swarm_api.spec.host_paths import canonical, is_below
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec
 from swarm_api.types_pb2 import Checkout, FileArchive, Mount, Remedy
 
+from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Findings
+from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files.deployed_folders import files_of, kept_folders, mounted_folders, stack_configs
 from swarm_manager.core.project_files.stored_files import inner_path
 from swarm_manager.core.state.objects import copy_of
@@ -68,6 +70,15 @@ class Draft:
     def old_mount(self, service: str, target: str) -> Mount:
         """Return what the service has or had at this path; an empty mount if it is none."""
         return mount_at(self.latest.get(service, ContainerSpec()), target) or Mount()
+
+    def has_volume_for(self, folder: SentFolder) -> bool:
+        """Say whether a node holds the path's data. A volume that stood for a missing file lacks that file."""
+        top = SentFiles.of(folder.listing).entries.get("")
+        is_file = top is not None and not top.is_folder
+        had_file = any(self.old_mount(place.service, place.target).volume_subpath for place in folder.places)
+        if is_file and not had_file:
+            return has_data(self.view, Mount(type=Mount.TYPE_VOLUME, project_folder=folder.name))
+        return has_volume(self.view, folder.name)
 
     def is_sole_checkout(self, folder: str) -> bool:
         """Say whether all earlier files of the folder are known to have come from the deploying checkout."""

@@ -18,7 +18,6 @@ from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, ConfigReference, FileArchive, Mount
 
-from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.project_files import sentences
 from swarm_manager.core.project_files.draft import Draft, Place, mount_at
@@ -45,8 +44,9 @@ def release_read_only_folders(draft: Draft, writable: Container[str]) -> None:
 def cluster_copies(draft: Draft, folder: SentFolder) -> SentFiles | None:
     """Return the read-only copies of a folder with `x-files: cluster`, while the cluster has no other files of it."""
     is_clusters = folder.listing.checkout.files == Checkout.FILES_CLUSTER
-    is_in_use = has_volume(draft.view, folder.name) and unclaimed_upload(draft.view, folder.name) is None
-    if not is_clusters or is_in_use or draft.deployed_files(folder.name) is not None:
+    if not is_clusters or draft.deployed_files(folder.name) is not None:
+        return None
+    if draft.has_volume_for(folder) and unclaimed_upload(draft.view, folder.name) is None:
         return None
     for place in folder.places:
         files = read_files(_deployed_copies(draft, folder, place), place.target, draft.stored_configs)

@@ -83,6 +83,7 @@ class _Folder:
         self._is_written = has_volume(draft.view, self._name) or bool(self._uploads)
         self._is_sole = draft.is_sole_checkout(self._name)
         self._belongs_to_cluster = described.listing.checkout.files == Checkout.FILES_CLUSTER
+        self._follows_checkout = described.listing.checkout.files == Checkout.FILES_CHECKOUT
 
     def decide(self) -> list[FolderMount]:
         if not any(wanted.files for wanted in self._asked):
@@ -100,9 +101,10 @@ class _Folder:
 
     def _has_begun_without_release(self) -> bool:
         """Say whether a folder of the cluster's has its volume and no deployed files: it began empty, or was down."""
-        view = self._draft.view
-        is_in_use = has_volume(view, self._name) and unclaimed_upload(view, self._name) is None
-        return self._belongs_to_cluster and is_in_use and self._draft.deployed_files(self._name) is None
+        draft = self._draft
+        if not self._belongs_to_cluster or draft.deployed_files(self._name) is not None:
+            return False
+        return draft.has_volume_for(self._described) and unclaimed_upload(draft.view, self._name) is None
 
     def _without_files(self) -> list[FolderMount]:
         """Return the mounts as a checkout that lacks the folder gets them, so that both give the same spec."""
@@ -121,16 +123,29 @@ class _Folder:
             deployed = copies if copies and copies.entries[""].is_folder else None
         if deployed is None and mounts and self._uploads:
             deployed = empty_folder()
+        if deployed is None and mounts and self._awaits_files():
+            deployed = self._empty_with_owner()
         if deployed is None:
             is_file = self._is_written and any(wanted.mount.volume_subpath for wanted in mounts)
             return mounts if is_file else self._with_first_owner() + self._inner_mounts([], of_plain_volume=False)
         mounts += self._inner_mounts(mounts)
         terms = self._terms(mounts)
         release = self._next_files(empty_checkout(deployed, self._described.listing), terms)
-        if not (self._is_written or self._is_only_absent(release, terms)):
+        if not (self._is_written or self._follows_checkout or self._is_only_absent(release, terms)):
             return self._asked  # `hidden_data` asks for consent
         self._give(mounts, release, terms)
         return mounts
+
+    def _awaits_files(self) -> bool:
+        """Say whether an empty folder is the checkout's, and so an empty release instead of a volume for data."""
+        return self._follows_checkout and not (self._is_written or self._described.listing.checkout.is_edit)
+
+    def _empty_with_owner(self) -> SentFiles:
+        files = empty_folder()
+        for owner in (wanted.mount.volume_owner for wanted in self._asked[:1]):
+            top = files.entries[""]
+            top.uid, top.gid, top.mode = int(owner.uid or 0), int(owner.gid or 0), owner.mode or top.mode
+        return files
 
     def _is_only_absent(self, release: NextFiles, terms: Terms) -> bool:
         """Say whether a path that is missing or empty has deployed files to go on with."""
