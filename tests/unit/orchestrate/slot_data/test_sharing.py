@@ -184,7 +184,9 @@ def test_a_shape_has_one_outcome(shape, seeds):
 
 #: In these, the order of placing matters most. The others are left to the soak.
 SENSITIVE = ("one per node", "with a constrained writer", "with a global service", "with a service that is kept apart")
-SOME_SHAPES = [pytest.param(name, marks=() if name in SENSITIVE else pytest.mark.soak) for name in SHAPES]
+#: A standalone container comes with a request of its own, so no deploy that is split into plans has one.
+OF_ONE_DEPLOY = [name for name in SHAPES if name != "with a standalone container"]
+SOME_SHAPES = [pytest.param(name, marks=() if name in SENSITIVE else pytest.mark.soak) for name in OF_ONE_DEPLOY]
 
 
 @pytest.mark.parametrize("shape", SOME_SHAPES)
