@@ -67,20 +67,31 @@ def _first_place(after: View, folder: SentFolder, survey: Survey) -> tuple[str, 
     return _volume_name(folder.name), ranked[0]
 
 
+def _unclaimed_volume(view: View, folder: str) -> Volume | None:
+    """Return the folder's uploaded or restored volume, if no slot has a copy of the folder."""
+    if folder_copies_by_age(view, folder):
+        return None
+    volumes = (volume for volume, _ in folder_copies_by_age(view, folder, unclaimed=True))
+    return unclaimed_upload(view, folder) or next(volumes, None)
+
+
 def claimed_uploads(draft: Draft, services: Iterable[Service]) -> dict[str, Volume]:
-    """Return the uploaded volumes by name, as members of the stack with a first user. Other tasks join that one."""
+    """Return the uploaded and the restored volumes by name, as members of the stack with a first user.
+
+    Other tasks join that one.
+    """
     claimed: dict[str, Volume] = {}
     users = {mount.project_folder: name_of(one) for one in services for mount in one.spec.task.container.mounts}
     for folder, service in users.items():
-        if (uploaded := unclaimed_upload(draft.view, folder)) is None:
+        if (uploaded := _unclaimed_volume(draft.view, folder)) is None:
             continue
-        volume = claimed[_volume_name(folder)] = copy_of(uploaded)
+        volume = claimed[name_of(uploaded)] = copy_of(uploaded)
         volume.spec.annotations.labels[STACK_LABEL] = draft.request.name
         copy = copies_of(draft.view, volume)[0]
         add_claim(copy, Claim(service, 1))
         copy.ClearField("awaits_deploy")
         draft.findings.notes.append(
-            f"Service {service} begins with the data that were uploaded to {place_of(draft.view, copy)} at "
+            f"Service {service} begins with the data that came to {place_of(draft.view, copy)} at "
             f"{copy.created_at.ToDatetime():%Y-%m-%d %H:%M} UTC, in the volume {name_of(volume)}."
         )
     return claimed
