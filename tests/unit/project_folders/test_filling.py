@@ -237,3 +237,16 @@ def test_the_caches_of_a_release_of_0_5_still_hold_no_replica(tmp_path, checkout
     assert not node.is_written()
     node.write("upload", "photo")
     assert node.is_written()
+
+
+def test_a_deleted_file_with_a_mount_on_it_is_emptied_and_can_return(node):
+    node.write("log", "line")
+    node.start(PROJECT, secret="/app/main.py", tracked=PROJECT)
+    under_mount = (node.folder / "main.py").stat()
+    without = {path: text for path, text in PROJECT.items() if path != "main.py"}
+    assert not node.start(without, secret="/app/main.py", tracked=PROJECT)
+    assert node.files()["main.py"] == ""
+    assert os.path.samestat((node.folder / "main.py").stat(), under_mount)
+    assert [file.read_text() for file in node.folder.with_name("removed").glob("*/main.py")] == ["v1"]
+    assert not node.start(PROJECT | {"main.py": "v2"}, tracked=PROJECT)
+    assert node.files()["main.py"] == "v2"

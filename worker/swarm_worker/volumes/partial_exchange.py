@@ -24,7 +24,7 @@ def take_out(
     for path in files:
         if not _is_file(volume, path) or aside.status(path) is not None:
             continue
-        if path in mounted_on and _empty_in_place(volume, aside, path):
+        if path in mounted_on and empty_in_place(volume, aside, path):
             continue
         with suppress(FileNotFoundError):
             volume.move_to(aside, path, is_synced=False)
@@ -63,10 +63,11 @@ def bring_in(
     return blocked
 
 
-def _empty_in_place(volume: FolderFiles, aside: FolderFiles, path: str) -> bool:
-    """Say whether that was possible. It is not for a program that runs, for example."""
+def empty_in_place(volume: FolderFiles, aside: FolderFiles, path: str) -> bool:
+    """Set a file's content aside. Say whether that was possible; it is not for a program that runs, for example."""
     with suppress(OSError):
         if _size_of_plain_file(volume, path) is not None:
+            aside.make_folder(posixpath.dirname(path))
             volume.copy_to(aside, path)
             volume.truncate(path)
             return True

@@ -12,6 +12,7 @@ from swarm_api.spec._sent_files import FOLDER, SentFiles
 from swarm_worker.core.sent_files import ABSENT, Fate, Merge, Record, merge
 from swarm_worker.volumes import removed_files
 from swarm_worker.volumes.folder_files import OBSTACLES, Access, FolderFiles, entries
+from swarm_worker.volumes.partial_exchange import empty_in_place
 from swarm_worker.volumes.removed_files import undo_overwrite
 from swarm_worker.volumes.sent_list import Overwrite, SentList, key_of, placed, write_list
 
@@ -69,6 +70,8 @@ class WrittenFolder:
             self._listed.pending = {key_of(path): records.get(path, Record()) for path in paths}
             write_list(self._folder, self._listed, is_inside=True)
             self._change_files(paths, decided)
+        for path in (decided.found.keys() & self.before.keys()) - set(paths):
+            self._empty_under_mount(path)
         for path in (records.keys() & self.before.keys()) - self._failed:
             self._change_mode(path, records[path].mode)
         self._update_list(release, records)
@@ -149,6 +152,11 @@ class WrittenFolder:
             if self._files.digest(path) != found:
                 raise FileExistsError
             self._files.move_to(FolderFiles(self._aside(removed_files.REMOVED)), path)
+
+    def _empty_under_mount(self, path: str) -> None:
+        """Remove a deleted file's content, which other services would still see. The file carries this task's mount."""
+        if self._files.digest(path) not in (ABSENT, FOLDER):
+            empty_in_place(self._files, FolderFiles(self._aside(removed_files.REMOVED)), path)
 
     def _change_mode(self, path: str, mode: int) -> None:
         """Apply a mode that the user has changed, unless a container has changed it too."""
