@@ -105,7 +105,9 @@ def shared_options(command: _Command) -> _Command:
         ),
         option("--restart-condition", type=enum_choice(RestartPolicy.Condition), help="When to restart tasks."),
         option(
-            "--restart-delay", type=DURATION, help=f"Delay between restart attempts. Default: {RESTART_DELAY_S:g}s."
+            "--restart-delay",
+            type=DURATION,
+            help=f"Delay between restart attempts. Default: {RESTART_DELAY_S:g}s, or none after a run of 10s.",
         ),
         option("--restart-max-attempts", type=Number(min=0), help="Maximum number of restarts; 0 for unlimited."),
         option("--restart-window", type=DURATION, help="Window in which restarts are counted."),

@@ -62,6 +62,15 @@ def test_what_the_cli_sorts_and_fills_in_replaces_no_task() -> None:
     assert read_service_spec(Fields(body), OURS).task == OURS.task
 
 
+def test_the_restart_delay_that_is_shown_for_none_is_kept_only_for_a_new_service() -> None:
+    plain = read_service_spec(Fields(BLOG))
+    shown = show(SERVICE_SPEC, with_defaults(plain))
+    assert not read_service_spec(Fields(shown), plain).task.restart.HasField("delay")
+    stated = read_service_spec(Fields(shown))
+    assert stated.task.restart.delay.seconds == 5
+    assert read_service_spec(Fields(shown), stated).task.restart.delay.seconds == 5
+
+
 def test_edits_keep_our_fields_next_to_them() -> None:
     body = show(SERVICE_SPEC, OURS)
     container = body["TaskTemplate"]["ContainerSpec"]

@@ -13,10 +13,12 @@ from tests.unit.core.simulated import SimulatedCluster, report, service_spec
 class Site(SimulatedCluster):
     """A service on a published port, whose tasks have no health check and listen when the test says so."""
 
-    def __init__(self, replicas, *, start_s=0):
+    def __init__(self, replicas, *, start_s=0, restart_delay_s=0):
         super().__init__("n1", "n2")
         spec = service_spec("web", replicas=replicas)
         spec.endpoint.ports.add(target_port=80, published_port=8080)
+        if restart_delay_s:
+            spec.task.restart.delay.FromSeconds(restart_delay_s)
         self.create(spec)
         self.run()
         self.run(start_s)
@@ -67,7 +69,7 @@ def test_a_slow_task_gets_traffic_when_it_listens_and_the_next_slot_waits_for_it
 
 
 def test_an_unproven_task_gets_traffic_when_no_other_serves():
-    site = Site(2)
+    site = Site(2, restart_delay_s=5)
     site.release()
     site.end_task(site.running("web")[1])
     site.run()

@@ -36,7 +36,7 @@ def test_a_new_leader_finishes_the_fallback(committed):
     assert stage.images() == ["app:1"]
 
 
-@pytest.mark.parametrize(("works_for_s", "images"), [(30, ["app:1"]), (7, [])], ids=["works again", "just started"])
+@pytest.mark.parametrize(("works_for_s", "images"), [(30, ["app:1"]), (2, [])], ids=["works again", "just started"])
 def test_a_release_that_has_crashed_twice_returns_only_if_it_worked_again(works_for_s, images):
     stage = Staged(f"nodes n1; create web; run 40; end web.1; run 40; end web.1; run {works_for_s}")
     stage.play("broken app:2; update web image=app:2; run 10")

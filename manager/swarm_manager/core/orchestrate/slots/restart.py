@@ -2,6 +2,7 @@
 
 The policy comes from the service as it is now, the attempts from the history of the slot: nothing is kept in memory.
 A task that was interrupted, as by a reboot, is no attempt, and is replaced without a delay.
+One that had run for a while is replaced at once too, until a crash loop backs off or unless the policy sets a pace.
 A node that was down gets its task of a global service back whatever the policy, as a new node would.
 """
 
@@ -13,6 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.defaults import RESTART_DELAY_S
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.networks import uses_host_network
 from swarm_api.spec.task_template import container_fields
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
@@ -20,11 +22,12 @@ from swarm_api.types_pb2 import (
     TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
+    PortConfig,
     RestartPolicy,
 )
 
 from swarm_manager.core.orchestrate.slots.reconciler import Slot
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.objects import copy_of, is_live, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, seconds_ns
 
@@ -35,6 +38,8 @@ _MIN_BACKOFF_NS = SECOND_NS
 _MAX_BACKOFF_NS = 60 * SECOND_NS
 #: A task that lived this long ends the row of failures.
 _HEALTHY_AFTER_NS = 600 * SECOND_NS
+#: A task that ran this long had started well, as in Docker.
+_STARTED_AFTER_NS = 10 * SECOND_NS
 
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
@@ -70,6 +75,8 @@ def restart_decision(
     attempts = _attempts(slot, policy, is_outdated)
     if not _condition_met(ended, policy) or _are_used_up(attempts, policy):
         return RestartDecision(replace=False, not_before_ns=0)
+    if _needs_no_delay(ended, attempts, policy):
+        return RestartDecision(replace=True, not_before_ns=0)
     return RestartDecision(replace=True, not_before_ns=ns(ended.status.timestamp) + _delay_ns(attempts, policy))
 
 
@@ -159,6 +166,23 @@ def _failed_starts(attempts: list[_Attempt], policy: RestartPolicy) -> int:
             break
         failed += attempt.earlier
     return failed
+
+
+def _needs_no_delay(ended: Task, attempts: list[_Attempt], policy: RestartPolicy) -> bool:
+    """Say whether the task had started well, and nothing asks for a pause. A pause makes limited attempts last."""
+    if ended.of_job or policy.HasField("delay") or policy.max_attempts or not ended.status.HasField("running_since"):
+        return False
+    if ended.status.unhealthy and _excludes_successor(ended):  # its process has yet to stop
+        return False
+    ran_ns = ns(ended.status.timestamp) - ns(ended.status.running_since)
+    return ran_ns >= _STARTED_AFTER_NS and _in_a_row(attempts) <= _RETRIES_BEFORE_BACKOFF
+
+
+def _excludes_successor(task: Task) -> bool:
+    """Say whether the task's process holds data, an address or a port that the next one needs."""
+    has_host_port = any(port.publish_mode == PortConfig.PUBLISH_MODE_HOST for port in task.endpoint.ports)
+    writes = any(not mount.read_only for mount in task.spec.container.mounts)
+    return has_host_port or writes or uses_host_network(task.spec) or names_an_address(task.spec)
 
 
 def _delay_ns(attempts: list[_Attempt], policy: RestartPolicy) -> int:

@@ -164,6 +164,9 @@ def read_service_spec(body: Fields, before: ServiceSpec | None = None) -> Servic
             config.parallelism = config.parallelism if body.has(name) else 1
         if config.ByteSize() and not body.has(name):  # only our own fields are left, and 0 would mean all at once
             config.parallelism = 1
+    restart = body.child("TaskTemplate").child("RestartPolicy")
+    if before is None and restart.has("Delay"):  # only in an update can it be the default that the client was shown
+        spec.task.restart.delay.FromNanoseconds(restart.integer("Delay"))
     if before is not None:
         spec.annotations.name = spec.annotations.name or before.annotations.name
         if is_other_job(before, spec):  # in Swarm mode, an update runs a job again
