@@ -31,7 +31,7 @@ def test_only_silent_nodes_are_down_and_only_dead_ones_lose_tasks(process: Pool)
     assert {name: phase.down for name, phase in phases.items() if phase.down} == {"one dead": 1, "mass silence": 16}
     assert not any(phase.wrongly_down or phase.wrongly_moved for phase in phases.values())
     assert phases["failover"].sessions == 80
-    assert 0 < phases["mass silence"].moved_at_once < phases["mass silence"].moved
+    assert 0 < phases["mass silence"].moved_at_once == phases["mass silence"].moved  # four of 80 fit one wave
 
 
 def test_a_seed_replays_a_run(process: Pool) -> None:

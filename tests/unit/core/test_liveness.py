@@ -149,6 +149,16 @@ def test_maintenance_does_not_end_before_a_new_leader_could_hear_the_node() -> N
     assert leader.moved == 1
 
 
+def test_five_nodes_of_forty_are_held_and_then_given_up_in_one_wave() -> None:
+    leader = Leader(40)
+    seen = []
+    for _ in range(40):
+        leader.run(1, leader.nodes[:5])
+        seen.append(leader.moved)
+    assert set(seen[:20]) == {0}
+    assert set(seen) == {0, 5}
+
+
 class TestMassSilence:
     """Four nodes of eight."""
 
@@ -172,8 +182,8 @@ class TestMassSilence:
     def test_dead_nodes_are_given_up_in_waves(self, leader: Leader) -> None:
         held = leader.cluster.snapshot.nodes["n00"]
         leader.run(HOLD_S, leader.down)
-        for wave in range(1, 5):
-            assert leader.moved == wave
+        for moved in (1, 3, 4):  # the node that fell silent first is due before the others
+            assert leader.moved == moved
             leader.run(WAVE_INTERVAL_S, leader.down)
         assert set(leader.cluster.nodes_of("web")) == set(leader.nodes[4:])
         assert not leader.warns
@@ -184,7 +194,7 @@ class TestMassSilence:
         leader.cluster.run(3600)
         leader.begin_term()
         leader.run(WAVE_INTERVAL_S, leader.down)
-        assert leader.moved == 1
+        assert leader.moved == 2
 
     def test_flapping_nodes_do_not_stop_the_waves(self, leader: Leader) -> None:
         for _ in range(20):

@@ -20,7 +20,7 @@ from swarm_manager.core.state.times import ns
 
 HOLD_S = 15.0  # before the first wave
 WAVE_INTERVAL_S = 5.0
-_WAVE_SHARE = 0.02  # of all nodes
+_WAVE_SHARE = 0.2  # of all nodes
 _MANY, _MANY_SHARE = 3, 0.1
 
 
