@@ -17,7 +17,7 @@ from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
-from swarm_worker.node.listener_watch import ListenerWatch
+from swarm_worker.node.listener_watch import ListenerWatch, has_clients
 from swarm_worker.procfs import container_processes
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
@@ -120,6 +120,20 @@ async def visit(client, host, server):
     address = host, server.getsockname()[1]
     await in_network_of(client.container.pid, lambda: socket.create_connection(address, 10).close())
     server.accept()[0].close()
+
+
+async def test_a_task_has_clients_while_another_one_awaits_an_answer(node):
+    web, other = await node.start(11), await node.start(12)
+    with await bind(web, "::", 80) as site:
+        with await in_network_of(web.container.pid, lambda: socket.create_connection(("127.0.0.1", 80), 10)):
+            site.accept()[0].close()
+            assert not await has_clients(web.container)
+        with await in_network_of(other.container.pid, lambda: socket.create_connection(("10.99.0.11", 80), 10)) as asks:
+            with site.accept()[0]:
+                assert await has_clients(web.container)
+                assert not await has_clients(other.container)
+            assert asks.recv(1) == b""
+        assert not await has_clients(web.container)
 
 
 async def test_one_short_connection_of_another_task_makes_a_port_reached(node):

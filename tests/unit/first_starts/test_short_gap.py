@@ -1,18 +1,26 @@
 """The update of a single replica with local data waits for nothing that it need not, and is monitored no less."""
 
 import pytest
-from swarm_api.naming import USUAL_FIRST_CHECK_LABEL
+from swarm_api.naming import TASK_ID_LABEL, USUAL_FIRST_CHECK_LABEL
 from swarm_api.objects_pb2 import Task, UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, Mount
+from swarm_api.types_pb2 import (
+    TASK_STATE_FAILED,
+    TASK_STATE_READY,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+    Mount,
+)
 from swarm_manager.core.state.status import merge_reports
 from swarm_worker.core.effects import StartTimer
+from swarm_worker.core.events import EngineUp, Health, HealthChanged
 from swarm_worker.core.plan import DRAIN_S
 from swarm_worker.engine import parse
 from swarm_worker.engine.early_checks import with_early_checks
 
 from tests.unit.core.simulated import SimulatedCluster, report, service_spec
-from tests.unit.worker.story import Story, make_task
+from tests.unit.worker.story import Story, container, make_task
 
 SECOND = 10**9
 TEST = {"Test": ["CMD", "true"]}
@@ -64,7 +72,7 @@ def test_the_old_task_waits_only_for_the_other_nodes(ends_outage: bool, delay_s:
     successor = make_task("t2", TASK_STATE_READY)
     successor.replaces, successor.ends_outage = "t1", ends_outage
     story.assigned(make_task(desired=TASK_STATE_SHUTDOWN, networks=["net1"]), successor)
-    assert StartTimer("t1", delay_s, 1, after_other_nodes=True) in story.open
+    assert StartTimer("t1", delay_s, 1, after_other_nodes=True, ends_when_unused=True) in story.open
 
 
 @pytest.mark.parametrize(
@@ -120,3 +128,29 @@ def test_a_container_that_never_passes_is_unhealthy_when_it_would_have_been(coun
     checks = {"Status": "starting", "FailingStreak": counted, "Log": [last]}
     state = {"Status": "running", "Running": True, "StartedAt": "2030-01-01T00:00:00Z", "Health": checks}
     assert parse.container({"Id": "c", "State": state, "Config": config}).health.name == health
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["after a restart of the worker", "while it runs"])
+def test_a_restart_of_the_engine_uses_up_no_retries(is_listed: bool) -> None:
+    config = with_early_checks({"Labels": {TASK_ID_LABEL: "t1"}, "Healthcheck": TEST}, Task(), {}, (1, 44))
+    last = {"Start": "2030-01-01T01:00:00Z", "End": "2030-01-01T01:00:00Z", "ExitCode": 1}
+    checks = {"Status": "starting", "FailingStreak": 1, "Log": [last]}
+    state = {"Status": "running", "Running": True, "StartedAt": "2030-01-01T00:00:00Z", "Health": checks}
+    forgotten = parse.container({"Id": "c1", "State": state, "Config": config})
+    if is_listed:
+        story = Story(engine=False)
+        story.assigned(make_task(state=TASK_STATE_RUNNING))
+        story.happens(EngineUp((forgotten,)))
+    else:
+        story = Story().brought_up(make_task())
+    story.happens(HealthChanged("t1", "c1", forgotten.health, "no", forgotten.is_out_of_retries))
+    assert story.machine.records["t1"].state == TASK_STATE_RUNNING
+    story.happens(HealthChanged("t1", "c1", Health.UNHEALTHY, "no"))
+    assert story.machine.records["t1"].state == TASK_STATE_FAILED
+
+
+def test_a_task_that_has_never_passed_fails_when_it_is_out_of_retries() -> None:
+    story = Story(engine=False)
+    story.assigned(make_task(state=TASK_STATE_STARTING))
+    story.happens(EngineUp((container(health=Health.UNHEALTHY, is_out_of_retries=True),)))
+    assert story.machine.records["t1"].state == TASK_STATE_FAILED

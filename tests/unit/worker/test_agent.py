@@ -53,8 +53,15 @@ class Node:
             provide_image=provide,
             provide_by_pull=provide_by_pull,
             pin_copy=pin_copy,
+            has_clients=self._has_clients,
         )
         self.sequence = 0
+        self.clients = 0  # one leaves at each look
+        self.looks = 0
+
+    async def _has_clients(self, _container: object) -> bool:
+        self.looks += 1
+        return self.looks <= self.clients
 
     def assign(self, *items: Task | Assignment) -> None:
         """The leader's whole set of assignments."""
@@ -103,6 +110,34 @@ async def test_a_container_is_created_after_its_network_and_gets_its_addresses(t
         order = worker.engine.orders[0]
         assert (order.dns_servers, order.mac_addresses) == (("10.0.0.1",), ("mac-10.0.0.5",))
         assert (order.node_id, order.cluster_id) == ("n1", "cl")
+
+
+@pytest.mark.parametrize(
+    ("desired", "other_serves", "clients", "looks"),
+    [
+        (TaskState.TASK_STATE_SHUTDOWN, False, 0, 1),
+        (TaskState.TASK_STATE_SHUTDOWN, False, 2, 3),
+        (TaskState.TASK_STATE_SHUTDOWN, True, 0, 0),
+        (TaskState.TASK_STATE_REMOVE, False, 0, 0),
+    ],
+    ids=["the only one", "with clients", "another serves", "removed"],
+)
+async def test_only_the_last_replica_stops_as_soon_as_its_clients_have_left(
+    tmp_path, monkeypatch, desired, other_serves, clients, looks
+):
+    monkeypatch.setattr(agent, "MAX_DRAIN_S", 0.0)
+    monkeypatch.setattr("swarm_worker.core.plan.DRAIN_S", 3600 if looks else 0.2)
+    task = make_task(networks=["net1"])
+    task.service_id = "web"
+    other = Assignment(key="endpoint/t2", endpoint={"task_id": "t2", "service_id": "web", "serving": other_serves})
+    async with at_work(tmp_path) as worker:
+        worker.clients = clients
+        worker.assign(task, network("net1"))
+        await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+        task.desired_state = desired
+        worker.assign(task, network("net1"), other)
+        await until(lambda: worker.state() == TaskState.TASK_STATE_SHUTDOWN)
+        assert worker.looks == looks
 
 
 async def test_a_container_s_name_servers_follow_the_networks(tmp_path: Path) -> None:

@@ -213,7 +213,7 @@ def test_a_task_is_not_stopped_before_it_is_out_of_load_balancing() -> None:
 def test_a_task_that_other_nodes_reach_is_drained_before_it_is_stopped() -> None:
     story = Story().brought_up(make_task(networks=["net1"]))
     assert story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN, networks=["net1"]), applied=False) == []
-    assert story.networks("net1") == [StartTimer("t1", DRAIN_S, 1, after_other_nodes=True)]
+    assert story.networks("net1") == [StartTimer("t1", DRAIN_S, 1, after_other_nodes=True, ends_when_unused=True)]
     assert story.networks("net1") == []
     assert story.happens(events.TimerFired("t1", 1)) == [Signal("t1", "c1", "SIGTERM"), StartTimer("t1", 10.0, 2)]
     assert kinds(story.happens(events.TimerFired("t1", 2))) == ["Signal", "StartTimer"]

@@ -117,6 +117,11 @@ class AssignmentSet:
         found = (item.task for item in self.items.values() if item.WhichOneof("item") == "task")
         return {task.id: task for task in found}
 
+    def is_unserved(self, service_id: str) -> bool:
+        """Say whether the service has endpoints, but none that serves."""
+        endpoints = [item.endpoint for item in self.items.values() if item.endpoint.service_id == service_id]
+        return bool(endpoints) and not any(endpoint.serving for endpoint in endpoints)
+
     def routes(self) -> dict[str, RouteAssignment]:
         """Return the assigned routes by id."""
         return {item.route.id: item.route for item in self.items.values() if item.HasField("route")}

@@ -107,6 +107,7 @@ class StartTimer:
     delay_s: float
     number: int
     after_other_nodes: bool = False  # also wait until they have applied the assignments that this node has now
+    ends_when_unused: bool = False  # and then end early, if no task of its service serves and no client is connected
 
 
 @dataclass(frozen=True, slots=True)

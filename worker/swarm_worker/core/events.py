@@ -62,6 +62,7 @@ class Container:
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
     is_check_interrupted: bool = field(default=False, compare=False)  # by a pause; `health` is then no result
+    is_out_of_retries: bool = False  # it is UNHEALTHY only if it has never passed, which the engine may have forgotten
     usual_first_check_ms: int = 0  # see engine/early_checks.py
     image_id: str = field(default="", compare=False)
     runtime: str = field(default="", compare=False)
@@ -212,6 +213,7 @@ class HealthChanged:
     container_id: str
     health: Health
     output: str = ""
+    is_out_of_retries: bool = False  # as of a Container
 
 
 @dataclass(frozen=True, slots=True)

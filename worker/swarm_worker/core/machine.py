@@ -326,10 +326,15 @@ class Machine:
         return self._plan([event.task_id])
 
     def _on_health(self, event: events.HealthChanged) -> list[Effect]:
-        record = self._record_of(event.task_id, event.container_id, health=event.health, health_output=event.output)
+        news: dict[str, Any] = {
+            "health": event.health,
+            "health_output": event.output,
+            "is_out_of_retries": event.is_out_of_retries,
+        }
+        record = self._record_of(event.task_id, event.container_id, **news)
         if record is None or record.container is None:
             return []
-        record.container = replace(record.container, health=event.health, health_output=event.output)
+        record.container = replace(record.container, **news)
         return self._plan([event.task_id])
 
     def _on_pause(self, event: events.PauseChanged) -> list[Effect]:

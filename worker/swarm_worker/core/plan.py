@@ -16,7 +16,8 @@ Theory of operation
 
     No container is stopped before the node's networking has applied the assignments that no longer want it
     (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  A
-    task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
+    task that other nodes can reach also waits until they have done the same, and for DRAIN_S.  If it is
+    replaced and no other task serves, that is an outage, so it waits only while clients are connected
     (docs/internals/design.md#starts-and-stops).
 
     While the machine shuts down, nothing starts.  Running tasks are first reported as ending, which withdraws their
@@ -31,7 +32,7 @@ Theory of operation
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
@@ -236,6 +237,9 @@ def _follow_runs(record: TaskRecord, container: Container, context: NodeContext)
 
 def _record_health(record: TaskRecord, container: Container) -> None:
     record.started = True
+    if container.is_out_of_retries and record.state >= TaskState.TASK_STATE_RUNNING:
+        # It has passed, and a restart of the engine has made it "starting" again. The engine counts the retries.
+        container = record.container = replace(container, health=Health.STARTING, is_out_of_retries=False)
     is_readiness = record.task.spec.container.healthcheck.readiness
     output = " ".join(container.health_output.split()) or "its health check failed"
     if container.health is Health.UNHEALTHY and not (is_readiness or _is_first_start_on_data(record)):
@@ -358,13 +362,14 @@ def _stop(record: TaskRecord, container: Container, context: NodeContext) -> Non
     may_get_requests = record.task.networks or uses_host_network(record.task.spec)
     if may_get_requests and not is_urgent and not record.task.run.stopped:
         record.stop = Stop.DRAINING
-        record.start_timer(_drain_s(record, context), after_other_nodes=True)
+        is_replaced = record.assigned and record.task.desired_state == TaskState.TASK_STATE_SHUTDOWN
+        record.start_timer(_drain_s(record, context), after_other_nodes=True, ends_when_unused=is_replaced)
     else:
         send_stop_signal(record, container)
 
 
 def _drain_s(record: TaskRecord, context: NodeContext) -> float:
-    """Return the least time between its last traffic and its stop. For a service's only task, that is an outage."""
+    """Return the time that its clients get. Those of a database stay connected, which would prolong its outage."""
     successors = (other.task for other in context.records.values() if other.task.replaces == record.task.id)
     return 0.0 if any(task.ends_outage for task in successors) else DRAIN_S
 

@@ -249,7 +249,7 @@ class TaskRecord:
         elif self.container and reports_sockets(self.task):
             status.container.sockets.CopyFrom(Sockets(decide=sockets_decide(self.container)))
 
-    def start_timer(self, delay_s: float, *, after_other_nodes: bool = False) -> None:
+    def start_timer(self, delay_s: float, *, after_other_nodes: bool = False, ends_when_unused: bool = False) -> None:
         """Start a timer; it replaces the task's earlier one."""
         self.timer += 1
-        self.pending_effects.append(StartTimer(self.task.id, delay_s, self.timer, after_other_nodes))
+        self.pending_effects.append(StartTimer(self.task.id, delay_s, self.timer, after_other_nodes, ends_when_unused))

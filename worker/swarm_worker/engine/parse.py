@@ -49,6 +49,7 @@ def container(inspected: Json) -> Container:
         started_at=_time(state.get("StartedAt") or ""),
         finished_at=_time(state.get("FinishedAt") or ""),
         is_check_interrupted=is_check_interrupted(inspected),
+        is_out_of_retries=is_out_of_retries(inspected),
         usual_first_check_ms=_usual_first_check_ms(config),
         image_id=inspected.get("Image") or "",
         runtime=(inspected.get("HostConfig") or {}).get("Runtime") or "",

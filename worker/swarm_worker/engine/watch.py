@@ -269,8 +269,10 @@ class EngineWatch:
             self._notify(HealthChanged(task_id, container_id, Health.HEALTHY))
             return
         with contextlib.suppress(EngineError):  # the container or the engine is gone, which has its own event
-            inspected = self._inspect(container_id)
-            self._notify(HealthChanged(task_id, container_id, inspected.health, inspected.health_output))
+            found = self._inspect(container_id)
+            self._notify(
+                HealthChanged(task_id, container_id, found.health, found.health_output, found.is_out_of_retries)
+            )
 
     def _inspect(self, container_id: str) -> Container:
         with self._api.call(SHORT_TIMEOUT_S) as client:

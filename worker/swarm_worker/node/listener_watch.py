@@ -28,7 +28,7 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.firewall.task_borrowings import write_borrowings
 from swarm_worker.net.firewall.task_redirections import write_redirections
-from swarm_worker.node.socket_reader import Reading, SocketReader, namespace_listeners
+from swarm_worker.node.socket_reader import Reading, SocketReader, namespace_has_clients, namespace_listeners
 from swarm_worker.procfs import age_s, is_in_container, socket_counts
 from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.agent import Agent
@@ -49,6 +49,11 @@ log = structlog.get_logger(__name__)
 async def listeners_of(container: Container) -> list[Listener] | None:
     """Return where a container listens, the lowest port first, or None if that cannot be read."""
     return await _read_in(container, namespace_listeners)
+
+
+async def has_clients(container: Container) -> bool:
+    """Say whether others are connected to a container's TCP ports. If that cannot be read, they may be."""
+    return await _read_in(container, namespace_has_clients) is not False
 
 
 async def _read_in(container: Container, read: Callable[[], T]) -> T | None:

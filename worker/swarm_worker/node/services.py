@@ -43,7 +43,7 @@ from swarm_worker.node.addresses import dial_address
 from swarm_worker.node.certificates import Certificates, RenewalError
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.images import IMAGE_RPCS, Images
-from swarm_worker.node.listener_watch import ListenerWatch
+from swarm_worker.node.listener_watch import ListenerWatch, has_clients
 from swarm_worker.node.manager_command import manager_command
 from swarm_worker.node.readings import NodeReadings
 from swarm_worker.node.route_probes import RouteProbes
@@ -117,6 +117,7 @@ class NodeServices:
             log_drain_problem=lambda: self._log_drain.problem.text,
             on_programmed=lambda items, position: self.proxy.follow(items, position),
             keep_log=self._keep_log,
+            has_clients=has_clients,
             run_dir=config.run_dir,
         )
         self._listener_watch = ListenerWatch(self.agent, partial(given_addresses, config.run_dir))

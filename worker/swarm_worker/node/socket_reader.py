@@ -40,6 +40,13 @@ def namespace_listeners() -> list[Listener]:
     return _tcp_listeners(map(split_address, tcp_listeners()))
 
 
+def namespace_has_clients() -> bool:
+    """Say whether another host has an unfinished connection to a listener in the calling thread's network namespace."""
+    ports = {port for _, port in sockets.listening()}
+    own_addresses = sockets.own_addresses()
+    return any(_is_other(_unmapped(client), own_addresses) for client in sockets.clients(ports))
+
+
 class SocketReader:
     """Looks at one container again and again, from a thread in its network namespace."""
 

@@ -10,7 +10,7 @@ import copy
 import os
 import signal
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -44,6 +44,7 @@ RESYNC_DELAY_S = 1.0
 SAVE_DELAY_S = 0.5  # assignments often change many times in a row
 DESCRIBE_INTERVAL_S = 60.0
 STUCK_POLL_S = 2.0
+CLIENTS_POLL_S = 0.05
 PROBLEM_DELAY_S = 10.0  # the managers learn of a problem with networks or tasks when it was not repaired by then
 
 log = structlog.get_logger(__name__)
@@ -71,6 +72,7 @@ class Agent:
         log_drain_problem: Callable[[], str] = str,
         on_programmed: OnProgrammed = lambda *_: None,
         keep_log: Callable[[str], Coroutine[Any, Any, None]] | None = None,
+        has_clients: Callable[[events.Container], Awaitable[bool]] | None = None,
         run_dir: Path | None = None,
     ) -> None:
         self.assignments = AssignmentSet()
@@ -92,6 +94,7 @@ class Agent:
         self._node_id = node_id
         self._clock = clock
         self._keep_log = keep_log
+        self._has_clients = has_clients
         self._identify_images = identify_images
         self._web_problem = web_problem
         self._manager_problem = manager_problem
@@ -318,10 +321,13 @@ class Agent:
         self._unsaved.set()
 
     async def _run_timer(self, timer: effects.StartTimer) -> None:
-        async with asyncio.TaskGroup() as group:
-            if timer.after_other_nodes and not self._draining:  # the others do not know that this node leaves
-                group.create_task(self._await_drained(timer.task_id))
-            await asyncio.sleep(timer.delay_s)
+        due_s = time.monotonic() + timer.delay_s
+        if timer.after_other_nodes and not self._draining:  # the others do not know that this node leaves
+            await self._await_drained(timer.task_id)
+        if timer.ends_when_unused and self._is_last_to_serve(timer.task_id):
+            await self._await_clients(timer.task_id, due_s)
+        else:
+            await asyncio.sleep(due_s - time.monotonic())
         del self._timers[timer.task_id]
         self.post(events.TimerFired(timer.task_id, timer.number))
 
@@ -330,6 +336,17 @@ class Agent:
             log.warning("a task is stopped although other nodes may still send it connections", task_id=task_id)
         elif not await self.drain_barrier.wait_until_idle(task_id, MAX_REQUEST_DRAIN_S):
             log.info("a task is stopped although it still has requests from a proxy", task_id=task_id)
+
+    def _is_last_to_serve(self, task_id: str) -> bool:
+        record = self.record(task_id)
+        return record is not None and self.assignments.is_unserved(record.task.service_id)
+
+    async def _await_clients(self, task_id: str, due_s: float) -> None:
+        """Wait until no client is connected. No proxy counts the requests that came by a published port or a name."""
+        while time.monotonic() < due_s and (record := self.record(task_id)) and record.container:
+            if self._has_clients and not await self._has_clients(record.container):
+                return
+            await asyncio.sleep(CLIENTS_POLL_S)
 
     async def _await_nodes(self, task_id: str) -> None:
         if not await self.start_barrier.wait():

@@ -18,6 +18,7 @@ _REQUEST = struct.Struct("=BBxxI48x")  # of struct inet_diag_req_v2: family, pro
 _ANSWER = struct.Struct("=4x2s2x16s16s16xI4xII")  # of struct inet_diag_msg: the fields of `_Socket`
 _LISTENING = 1 << 10  # TCPF_LISTEN
 _CONNECTED = 0b1011_0111_0010  # ESTABLISHED, and the states of closing
+_UNFINISHED = 0b1011_0001_1010  # ESTABLISHED, SYN_RECV, and the states of closing in which data may still be sent
 _IPV6_ONLY = 11  # INET_DIAG_SKV6ONLY
 _ADDRESS_BYTES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 _GET_ADDRESSES, _ADDRESS_HEADER_BYTES, _IFA_ADDRESS, _IFA_LOCAL = 22, 8, 1, 2  # see rtnetlink(7)
@@ -70,6 +71,11 @@ def connections(ports: Collection[int], limit: int) -> set[Connection]:
     """Return the open and closing connections to these local ports, among the first `limit` sockets."""
     accepted = (found for found in islice(_sockets(_CONNECTED), limit) if found.port in ports)
     return {Connection(_text(found.peer), _text(found.address), found.port) for found in accepted}
+
+
+def clients(ports: Collection[int]) -> Iterator[str]:
+    """Yield the client's address for each connection to these local ports over which an answer may still go."""
+    return (_text(found.peer) for found in _sockets(_UNFINISHED) if found.port in ports)
 
 
 def own_addresses() -> set[str]:
