@@ -20,18 +20,22 @@ from testbed.plain_site import Release
 _CHECK: Release = {"healthcheck": {"test": "wget -qO- http://127.0.0.1/"}}
 _CHECK_MAY_COST_S = 3
 _LIMIT_S = 120
+_RUN_BEFORE_CRASH_S = 11  # both sides treat a crash within 10 s as a failed start
 _COMPOSE_PORT = 8300
 _MARK = "bench.away=yes"
 
 Times = dict[str, list[float]]  # by what happened
 
 
-def time_away(arena: Arena, side: Side, rounds: int) -> Iterator[Figure]:
+def time_away(arena: Arena, side: Side, rounds: int, checked_rounds: int) -> Iterator[Figure]:
     plain, plain_peer = _both(Site(arena, side, 10, 1), {}, rounds)
-    checked, checked_peer = _both(Site(arena, side, 11, 1), _CHECK, rounds)
+    for event, times in plain.items():
+        yield Figure(f"away after {event}", "s", times, plain_peer[event], "compose")
+    if not checked_rounds:
+        return
+    checked, checked_peer = _both(Site(arena, side, 11, 1), _CHECK, checked_rounds)
     for event, times in plain.items():
         limits = [Limit("median", round(median(times) + _CHECK_MAY_COST_S, 1))]
-        yield Figure(f"away after {event}", "s", times, plain_peer[event], "compose")
         yield Figure(f"away after {event}, with a check", "s", checked[event], checked_peer[event], "compose", limits)
 
 
@@ -67,6 +71,7 @@ def _times(deploy: Callable[[str], None], ask: Callable[[], str], hosts: Sequenc
     old = FIRST_RELEASE
     for new in (f"v{number}" for number in range(rounds)):
         times["a deploy"].append(_longest_gap_s(partial(deploy, new), ask, old, new))
+        time.sleep(_RUN_BEFORE_CRASH_S)
         times["a crash"].append(_longest_gap_s(partial(_crash, hosts), ask, new, new))
         old = new
     return times
