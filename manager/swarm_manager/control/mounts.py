@@ -45,6 +45,7 @@ from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
 from swarm_manager.core.project_files.draft import Draft
+from swarm_manager.core.project_files.inner_paths import covered_files, require_inner_mounts
 from swarm_manager.core.project_files.steps import keep_order, release_files
 from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads
 from swarm_manager.core.releases import admitted_spec
@@ -82,6 +83,10 @@ class MountReview:
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
         keep_order(self.files, self.request)
+        if keeps_files:
+            with _refusing():
+                require_inner_mounts(self.request)
+            self._findings.objections += covered_files(self.files, self.request)
 
     def uploads(self, after: View) -> list[FolderUpload]:
         """Return the data that have to be on a node before this deploy."""

@@ -45,6 +45,14 @@ class SentFolders:
             self._add_inner_folders(sent)
         return is_node_path
 
+    def add_keyed_inside(self, sent: SentBind) -> None:
+        """Note where the service is to see paths with `x-files`. The manager refuses a deploy that leaves one out."""
+        for path, target in self._folders.keyed_inside(sent.bind):
+            inner = self._describe(path, self._project_of(sent), is_partial=False)
+            place = SentFolder.Place(service=sent.service, target=target, is_nested=True)
+            if place not in inner.places:
+                inner.places.append(place)
+
     def _project_of(self, sent: SentBind) -> Path:
         return sent.project or self._project
 
@@ -58,7 +66,8 @@ class SentFolders:
             inner = self._describe(path, self._project_of(sent), is_partial=self._is_too_much(path))
             inner.places.add(service=sent.service, target=target, is_nested=True)
             # The whole project is mounted for its code, and a database's folder would tie it to one node.
-            if path in self._partial and not self._project_of(sent).is_relative_to(bind.source):
+            is_wanted = path in self._folders.whose or not self._project_of(sent).is_relative_to(bind.source)
+            if path in self._partial and is_wanted:
                 mount = self._written.mount(sent, path, target, self._partial[path])
                 mount.outer_folder = self._folders.names[bind.source]
                 inner.partial_mounts.append(mount)
@@ -98,8 +107,8 @@ class SentFolders:
         apart = set(filter(self._is_too_much, self._folders.sent_inside(source)))
         is_shown = self._written.shown_in(source)
         listing = FolderListing(self._carried.files, source, project, is_shown, apart, asks_git=asks_git)
-        for inner in self._folders.mounted_inside(source):
-            # To give a folder its own mount is not to delete the files that this one has there.
+        for inner in dict.fromkeys([*self._folders.mounted_inside(source), *self._folders.keyed_below(source)]):
+            # To give a path its own mount is not to delete the files that this one has there.
             if self._folders.whose.keys() & {source, inner} and not is_shown(inner):
                 listing.note_apart(inner)
         return listing

@@ -116,10 +116,10 @@ class WrittenFolders:
         return False
 
     def shown_in(self, source: Path) -> Callable[[Path], bool]:
-        """Return a test of whether any service sees a path below this one, outside the cluster's inner folders."""
+        """Return a test of whether any service sees a path below this one, outside the inner paths with `x-files`."""
         tests = [shown_by(source, bind.target, bind.targets) for bind in self.folders.binds_of(source)]
-        of_cluster = set(filter(self.folders.belongs_to_cluster, self.folders.sent_inside(source)))
-        return lambda path: path not in of_cluster and any(is_shown(path) for is_shown in tests)
+        keyed = set(self.folders.keyed_below(source))
+        return lambda path: path not in keyed and any(is_shown(path) for is_shown in tests)
 
     def _pack(self, source: Path) -> list[ConfigReference]:
         """Return the parts of one archive for all services, so that they begin with the same volume."""

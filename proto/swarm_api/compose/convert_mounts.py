@@ -1,14 +1,10 @@
 """Volumes and tmpfs of a service as mounts."""
 
-import math
-import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
-
-import yaml
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose._convert_recreation import add_recreation
@@ -118,32 +114,6 @@ def _check_files_key(mount: Mount, whose: int | None, folders: DataFolders, plac
         raise place.error("'x-files: cluster' keeps what containers write, and 'x-any-node: true' drops it; choose one")
 
 
-def _require_own_mounts(
-    bind: ProjectBind, carried: CarriedFiles, folders: DataFolders, place: Section, folder: Path
-) -> None:
-    """Refuse to show a path with `x-files` as a part of this mount's files, which would be a second copy of it."""
-    nests_folders = bind.source in folders.written and not bind.takes_any_node
-    lines = []
-    for path, target in folders.keyed_inside(bind):
-        if nests_folders and not carried.files.is_file(path):
-            continue
-        word = next(word for word, value in _FILES_VALUES.items() if value == folders.whose[path])
-        keys: dict[str, object] = {
-            "type": "bind",
-            "source": f"./{os.path.relpath(path, folder)}",
-            "target": target,
-            _FILES_KEY: word,
-        }
-        if bind.read_only or path not in folders.written:
-            keys["read_only"] = True
-        lines.append(yaml.safe_dump(keys, default_flow_style=True, sort_keys=False, width=math.inf).strip())
-    if lines:
-        raise place.error(
-            "would show a second copy of what has 'x-files' in another mount; "
-            f"add to this service's volumes: {', '.join(lines)}"
-        )
-
-
 def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMount]:
     """Yield the writable form of the converted services' folders. It takes only the room that they have left."""
     if not carried.sent:
@@ -156,6 +126,8 @@ def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMou
         if not (mounts or is_offered) and sent.remark is not None:
             sent.remark()
         yield from mounts
+    for sent in carried.sent if carried.keeps_writes else ():
+        described.add_keyed_inside(sent)
     carried.described = described.all()
 
 
@@ -209,8 +181,7 @@ def _mount_from_project(
     bind = ProjectBind(source, mount.target, frozenset(mounted), mount.read_only, mount.bind_any_node)
     inside = list(data_folders.inside(source, mount.target, mounted))
     place.warnings.attempt(partial(_require_sent, mount, carried, data_folders, place))
-    if not stays:
-        place.warnings.attempt(partial(_require_own_mounts, bind, carried, data_folders, place, folder))
+    with_key = {target for _, target in data_folders.keyed_inside(bind)}
     references: list[ConfigReference] = []
     remark = None
     if source in data_folders.volumes:
@@ -220,7 +191,7 @@ def _mount_from_project(
         if not stays:
             # Only an archive can stay as it is deployed: a single file's config takes the data of each deploy.
             as_archive = data_folders.belongs_to_cluster(source)
-            references, remark = _carry(mount, carried, folder, place, mounted, as_archive=as_archive)
+            references, remark = _carry(mount, carried, folder, place, mounted | with_key, as_archive=as_archive)
         if source in data_folders.whose and not references:
             data_folders.too_large_for_copies.add(source)
         if references and carried.files.is_file(source) and source not in data_folders.whose:
@@ -228,7 +199,6 @@ def _mount_from_project(
     spec.task.container.configs.extend(references)
     # The whole project is mounted for its code: every service's data would tie all of them to one node.
     can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
-    with_key = {target for _, target in data_folders.keyed_inside(bind)}
     for name, target in inside:
         is_only_writer = not (mount.source or bind.read_only) and data_folders.is_only_read(name)
         if can_nest or is_only_writer or target in with_key:

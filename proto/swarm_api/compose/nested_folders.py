@@ -85,10 +85,13 @@ class DataFolders:
         for path, place in _shown(self._inside.get(source, ()), source, target, targets):
             yield self.volumes[path], place
 
+    def keyed_below(self, source: Path) -> list[Path]:
+        """Return the paths with `x-files` that lie inside this one. None of them is a part of its files."""
+        return sorted(path for path in self.whose if source in path.parents)
+
     def keyed_inside(self, bind: ProjectBind) -> Iterator[tuple[Path, str]]:
         """Yield each path with `x-files` inside a mounted folder, and its target, unless another mount hides it."""
-        paths = sorted(path for path in self.whose if bind.source in path.parents)
-        return _shown(paths, bind.source, bind.target, bind.targets)
+        return _shown(self.keyed_below(bind.source), bind.source, bind.target, bind.targets)
 
 
 def _shown(paths: Iterable[Path], source: Path, target: str, targets: Collection[str]) -> Iterator[tuple[Path, str]]:

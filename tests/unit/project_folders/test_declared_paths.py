@@ -5,11 +5,10 @@ import re
 import pytest
 import yaml
 from swarm_api.client.errors import ClientError
-from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 
 from tests.unit.project_folders.test_declared_folders import copies, edit_on_page, site, with_key
-from tests.unit.project_folders.world import bind, files_in, is_unchanged
+from tests.unit.project_folders.world import bind, files_in, is_unchanged, make_large
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 read_only_or_not = pytest.mark.parametrize("read_only", [False, True], ids=["writable", "read-only"])
@@ -21,21 +20,74 @@ def with_mounts(checkout, **mounts):
 
 
 @pytest.mark.parametrize("whose", ["cluster", "checkout"])
-@pytest.mark.parametrize(
-    ("path", "outer"),
-    [("site/db", "./site:/app"), ("site/db/rows", "./site:/app:ro"), ("site/db", "./site:/app:ro")],
-)
-def test_a_path_that_cannot_be_nested_needs_the_line_that_the_refusal_names(world, whose, path, outer):
-    laptop = world.checkout("laptop", {path: "first", "site/page": "a"}, [])
+@pytest.mark.parametrize("outer", ["./site:/app", "./site:/app:ro"])
+def test_a_path_that_cannot_be_nested_needs_the_line_that_the_refusal_names(world, whose, outer):
+    laptop = world.checkout("laptop", {"site/db": "first", "site/page": "a"}, [])
     inner = bind("./site/db", "/db", whose)
-    with pytest.raises(ComposeError, match=r"services\.jobs") as refusal:
+    with pytest.raises(ClientError, match="shop_jobs") as refusal:
         world.up(with_mounts(laptop, web=[inner], jobs=[outer]))
     line = yaml.safe_load(re.search(r"\{.*\}", str(refusal.value))[0])
     assert line == bind("./site/db", "/app/db", whose, read_only=outer.endswith(":ro"))
     world.up(with_mounts(laptop, web=[inner], jobs=[outer, line]))
-    name = path.rpartition("/")[2]
-    world.write({name: "written"}, "/db")
-    assert world.files("/app/db", "jobs") == {name: "written"}
+    world.write({"db": "written"}, "/db")
+    assert world.files("/app/db", "jobs") == {"db": "written"}
+
+
+INNER_PATHS = {
+    "small": {"site/db/rows": "first"},
+    "large": {"site/db/rows": "first"},
+    "empty": {"site/db/.gitkeep": ""},
+    "missing": {},
+    "file": {"site/db": "first"},
+}
+
+
+@pytest.mark.parametrize("whose", ["cluster", "checkout"])
+@pytest.mark.parametrize("inner", INNER_PATHS)
+@pytest.mark.parametrize(("outer", "target"), [(".", "/app/site/db"), ("./site", "/app/db")], ids=["project", "folder"])
+@pytest.mark.parametrize("outer_key", [None, "checkout"])
+@read_only_or_not
+def test_both_services_have_the_same_files_or_the_deploy_is_refused(
+    world, whose, inner, outer, target, outer_key, read_only
+):
+    laptop = world.checkout("laptop", {"site/page": "a", **INNER_PATHS[inner]}, ["db"])
+    if inner == "large":
+        make_large(laptop.folder / "site/db/big")
+    with_mounts(laptop, web=[bind("./site/db", "/db", whose)], jobs=[bind(outer, "/app", outer_key, read_only)])
+    if inner == "file" or (inner, whose) == ("missing", "checkout"):
+        with pytest.raises(ClientError, match=f"target: {target}," if inner == "file" else "lacks site/db"):
+            world.up(laptop)
+        assert not world.cluster.snapshot.services
+        return
+    world.up(laptop)
+    assert world.files(target, "jobs") == world.files("/db")
+    world.write({"new": "written"}, "/db")
+    assert world.folder(target, "jobs") == world.folder("/db")
+    assert world.files(target, "jobs").keys() >= {"new", *files_in(laptop.folder / "site/db")} - {".gitkeep"}
+
+
+@pytest.mark.parametrize("outer", ["writable", "written", "read-only"])
+@pytest.mark.parametrize(("path", "file"), [(".env", ".env"), ("certs", "certs/key")])
+@pytest.mark.parametrize("mine", ["development", None])
+def test_a_new_mount_of_the_cluster_does_not_replace_what_an_outer_folder_has(world, outer, path, file, mine):
+    project = bind(".", "/app", "checkout", read_only=outer == "read-only")
+    laptop = world.checkout("laptop", {"code": "a", file: "production"}, [path], project)
+    world.up(laptop)
+    if outer == "written":
+        world.write({"log": "a"})
+    with_mounts(laptop, web=[project, bind(f"./{path}", f"/app/{path}", "cluster", read_only=True)])
+    laptop.edit({path: None}).edit({file: mine})
+    if outer == "read-only":
+        world.up(laptop)
+        references = world.cluster.service("shop_web").spec.task.container.configs
+        assert [one.target.name for one in references if path in one.target.name] == [f"/app/{path}"]
+        assert b"production" in copies(world)
+        return
+    with pytest.raises(ClientError, match=rf"/app/{path}.*--allow-mount-changes"):
+        world.up(laptop)
+    response = world.up(laptop.edit({file: "production"}), allow_mount_changes=outer == "written")
+    assert not [warning for warning in response.warnings if "removes" in warning]
+    assert is_unchanged(world.up(laptop.edit({file: "development"})))
 
 
 @pytest.mark.parametrize("first", [{}, {"uploads/logo": "a"}], ids=["missing", "with files"])

@@ -6,12 +6,12 @@ ignores.
 
 import os
 import posixpath
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from swarm_api.control_pb2 import KeptFolder, SentFolder
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec._sent_files import IGNORED, UNTRACKED, SentFiles, is_of_git
+from swarm_api.spec._sent_files import IGNORED, UNTRACKED, SentFiles, is_of_git, is_within
 from swarm_api.spec.archives import references_to
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ContainerSpec
@@ -119,10 +119,19 @@ def _release_copies(draft: Draft, folder: SentFolder, place: Place) -> None:
         for file in new:
             if entry := release.files.entries.get(inner_path(file.target.name, target)):
                 file.target.uid, file.target.gid = str(entry.uid), str(entry.gid)
-        kept = (file for file in old if inner_path(file.target.name, target) in release.kept)
+        paths = set(release.kept) - _with_own_mounts(draft, place, release.kept)
+        kept = (file for file in old if inner_path(file.target.name, target) in paths)
         container.configs.extend(ConfigReference(config_name=file.config_name, target=file.target) for file in kept)
     _record(draft, folder, place, release.files)
     sentences.tell_changes(draft.findings, release, target, is_written=False)
+
+
+def _with_own_mounts(draft: Draft, outer: Place, paths: Iterable[str]) -> set[str]:
+    """Return those paths of a folder that the service gets from an inner mount with `x-files`."""
+    keyed = (folder for folder in draft.request.sent_folders if folder.listing.checkout.files)
+    places = (place for folder in keyed for place in folder.places if place.service == outer.service)
+    inner = {inner_path(place.target, outer.target) for place in places} - {""}
+    return {path for path in paths if is_within(path, inner)}
 
 
 def _serving_container(draft: Draft, name: str) -> ContainerSpec:
