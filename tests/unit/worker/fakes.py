@@ -192,6 +192,7 @@ class FakeLeader(DispatcherServicer):
         self.ends_heartbeats = False  # their stream, after the next answer
         self.refuse_reports = False
         self.slow_reports = 0  # so many are not answered in time
+        self.turned_away: list[str] = []  # the next call of each of these RPCs ends as one that has queued too long
         self.left_after: int | None = None  # so many reports, the node said that it was the last
         self.session = ""
         self.answers = asyncio.Event()  # cleared: sessions and heartbeats wait
@@ -235,6 +236,7 @@ class FakeLeader(DispatcherServicer):
     async def Heartbeat(  # noqa: N802
         self, request: AsyncIterator[HeartbeatRequest], context: Any
     ) -> AsyncIterator[HeartbeatResponse]:
+        await self._turn_away("Heartbeat", context)
         async for one in request:
             await self._refuse_unless_leading(context)
             await self._check(self.session if one.boot_id else one.session_id, context)
@@ -250,6 +252,7 @@ class FakeLeader(DispatcherServicer):
     async def UpdateTaskStatus(  # noqa: N802
         self, request: UpdateTaskStatusRequest, context: Any
     ) -> UpdateTaskStatusResponse:
+        await self._turn_away("UpdateTaskStatus", context)
         await self._check(request.session_id, context)
         if self.refuse_reports:
             self.changed.set()
@@ -265,10 +268,16 @@ class FakeLeader(DispatcherServicer):
         return UpdateTaskStatusResponse()
 
     async def WaitApplied(self, request: WaitAppliedRequest, context: Any) -> WaitAppliedResponse:  # noqa: N802
+        await self._turn_away("WaitApplied", context)
         self.questions.append(request)
         self.changed.set()
         await self.others_applied.wait()
         return WaitAppliedResponse()
+
+    async def _turn_away(self, rpc: str, context: Any) -> None:
+        if rpc in self.turned_away:
+            self.turned_away.remove(rpc)
+            await context.abort(grpc.StatusCode.CANCELLED, "CANCELLED")
 
     async def _refuse_unless_leading(self, context: Any) -> None:
         if self.leads:
@@ -285,9 +294,9 @@ class FakeLeader(DispatcherServicer):
 
 
 @contextlib.asynccontextmanager
-async def served(leader: FakeLeader) -> AsyncIterator[str]:
+async def served(leader: FakeLeader, options: Sequence[tuple[str, int]] = ()) -> AsyncIterator[str]:
     """The leader listens on loopback; its address."""
-    server = grpc.aio.server()
+    server = grpc.aio.server(options=options)
     add_DispatcherServicer_to_server(leader, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

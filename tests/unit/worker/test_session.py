@@ -343,6 +343,30 @@ async def test_a_leader_that_is_slow_to_commit_keeps_its_session(
         assert len(leader.requests) == 1
 
 
+async def test_a_leader_whose_grpc_cancels_queued_calls_keeps_its_session(tmp_path):
+    leader = FakeLeader()
+    no_patience = [("grpc.server_max_unrequested_time_in_server", -1)]  # the default is 30 s
+    async with served(leader, no_patience) as address, node(tmp_path, address) as worker:
+        await leader.until(lambda: leader.heartbeats > 0)
+        barriers = worker.agent.start_barrier, worker.agent.drain_barrier
+        for _ in range(3):  # of two calls that come together, one queues
+            await asyncio.gather(*(barrier.wait() for barrier in barriers))
+        assert {question.starting for question in leader.questions} == {True, False}
+        assert len(leader.requests) == 1
+
+
+@pytest.mark.parametrize("rpc", ["Heartbeat", "UpdateTaskStatus", "WaitApplied"])
+async def test_a_call_that_a_busy_leader_turns_away_is_made_again_in_the_same_session(tmp_path, rpc):
+    leader = FakeLeader()
+    leader.turned_away = [rpc]
+    leader.full = [assigned(make_task())]
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        assert await worker.agent.drain_barrier.wait()
+        await leader.until(lambda: leader.heartbeats > 0 and latest(leader) == TaskState.TASK_STATE_RUNNING)
+        assert not leader.turned_away
+        assert len(leader.requests) == 1
+
+
 async def test_a_leaving_node_sends_its_reports_first(tmp_path: Path) -> None:
     leader = FakeLeader()
     leader.full = [assigned(make_task())]

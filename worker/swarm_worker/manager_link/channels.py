@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import random
 from collections.abc import Callable, Iterator
 
 import grpc
@@ -15,6 +16,7 @@ from swarm_worker.manager_link.leader_discovery import NotLeaderError
 
 CONNECT_TIMEOUT_S = 2.0
 _SESSION_CONNECT_TIMEOUT_S = 5.0  # a connection may take longer than the first call that waits for it
+_BUSY_PAUSE_S = 1.0  # at most
 _OPTIONS = (
     ("grpc.http2.bdp_probe", 0),  # saves a ping with each heartbeat that measures the link; a fixed window is enough
     ("grpc.http2.lookahead_bytes", 1024 * 1024),
@@ -119,6 +121,15 @@ def session_error(error: grpc.aio.AioRpcError, address: str) -> SessionError:
     if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
         return NotLeaderError(f"{address}: {text}", leader_named_by(error))
     return SessionError(f"{address}: {text}")
+
+
+async def pause_for_busy_leader() -> None:
+    """Wait before a call that ended as CANCELLED is made again.
+
+    A busy manager's gRPC ends calls so when too many queue, or one has queued for too long. That is no reason to end
+    a session: its stream and its heartbeats tell whether the leader lives.
+    """
+    await asyncio.sleep(_BUSY_PAUSE_S * random.uniform(0.5, 1.0))  # noqa: S311 - spreads the nodes
 
 
 @contextlib.contextmanager

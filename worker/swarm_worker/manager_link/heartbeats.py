@@ -25,7 +25,12 @@ from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import SessionError
-from swarm_worker.manager_link.channels import ChannelPool, closed_calls_as_session_errors, session_error
+from swarm_worker.manager_link.channels import (
+    ChannelPool,
+    closed_calls_as_session_errors,
+    pause_for_busy_leader,
+    session_error,
+)
 from swarm_worker.manager_link.contact import LeaderContact, since_boot_s
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
@@ -72,18 +77,21 @@ class Heartbeats:
     async def run(self, stub: "DispatcherAsyncStub", period_s: float) -> None:
         """Send heartbeats until the session ends (SessionError): refused, unanswered, or another manager leads."""
         period_s = period_s or HEARTBEAT_PERIOD_S
-        with closed_calls_as_session_errors(self._address):
-            call = stub.Heartbeat()  # type: ignore[call-arg]  # requests are written one by one
+        self._open_call(stub)
         sent_at = time.monotonic()
         try:
             while True:
                 self.overdue_at = sent_at + period_s + _OVERDUE_S
                 await self._wait(period_s)
                 sent_at = time.monotonic()
-                answer = await self._exchange(call, max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S))
+                answer = await self._exchange(stub, max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S))
                 period_s = answer.period.ToTimedelta().total_seconds() or period_s
         finally:
-            call.cancel()
+            self._call.cancel()
+
+    def _open_call(self, stub: "DispatcherAsyncStub") -> None:
+        with closed_calls_as_session_errors(self._address):
+            self._call: Call = stub.Heartbeat()  # type: ignore[call-arg]  # requests are written one by one
 
     async def _wait(self, period_s: float) -> None:
         """Return after `period_s`, or when the node has applied more than the leader knows."""
@@ -99,9 +107,9 @@ class Heartbeats:
         is_further = self._assignments.applied_in(self._session_id) > self._sent_sequence
         return is_further or self._assignments.busy_tasks != self._sent_busy_tasks
 
-    async def _exchange(self, call: "Call", timeout_s: float) -> HeartbeatResponse:
+    async def _exchange(self, stub: "DispatcherAsyncStub", timeout_s: float) -> HeartbeatResponse:
         """Send one heartbeat and wait for its answer; after each timeout, check that the manager still leads."""
-        heartbeat = asyncio.create_task(self._send(call), name="heartbeat")
+        heartbeat = asyncio.create_task(self._send_until_taken(stub), name="heartbeat")
         try:
             for _ in range(MAX_TIMEOUTS):
                 await asyncio.wait({heartbeat}, timeout=timeout_s)
@@ -114,6 +122,17 @@ class Heartbeats:
             raise
         finally:
             heartbeat.cancel()
+
+    async def _send_until_taken(self, stub: "DispatcherAsyncStub") -> HeartbeatResponse:
+        """Send one heartbeat, on a new call if a busy leader has turned the last one away."""
+        while True:
+            try:
+                return await self._send(self._call)
+            except SessionError:
+                if not self._call.cancelled():
+                    raise
+            await pause_for_busy_leader()
+            self._open_call(stub)
 
     async def _send(self, call: "Call") -> HeartbeatResponse:
         try:

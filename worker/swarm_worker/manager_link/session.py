@@ -35,6 +35,7 @@ from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.manager_link.channels import (
     ChannelPool,
     closed_calls_as_session_errors,
+    pause_for_busy_leader,
     session_error,
     trailer,
 )
@@ -402,6 +403,9 @@ class Session:
                 if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
                     timeout_s = min(2 * timeout_s, MAX_REPORT_TIMEOUT_S)
                     continue  # a slow commit does not end the session: heartbeats tell whether the leader lives
+                if error.code() is grpc.StatusCode.CANCELLED:
+                    await pause_for_busy_leader()
+                    continue
                 raise session_error(error, session.address) from error
             agent.reports.acknowledge(reports)
             self._reported_description = description
@@ -412,13 +416,16 @@ class Session:
 async def _wait_applied(session: OpenSession, *, starting: bool) -> list[str]:
     """Wait for the other nodes, and return this node's tasks that still have requests from a proxy."""
     request = WaitAppliedRequest(session_id=session.first.session_id, starting=starting)
-    try:
-        with closed_calls_as_session_errors(session.address):
-            return list((await session.stub.WaitApplied(request)).busy_tasks)
-    except grpc.aio.AioRpcError as error:
-        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
-            raise session_error(error, session.address) from error
-        return []
+    while True:
+        try:
+            with closed_calls_as_session_errors(session.address):
+                return list((await session.stub.WaitApplied(request)).busy_tasks)
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
+                return []
+            if error.code() is not grpc.StatusCode.CANCELLED:
+                raise session_error(error, session.address) from error
+        await pause_for_busy_leader()
 
 
 async def _discard(session: OpenSession) -> None:
