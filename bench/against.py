@@ -35,13 +35,15 @@ MAIN = {
     "failover": "--rounds 5 --daemon-rounds 5 --peer-rounds 1",
     "leader_gap": "--rounds 8 --services 50",
     "raft": "--rows api",
-    "workers": "--workers 500 --services 15 --rest-s 15 --until rest",
+    "workers": "--rest-s 10 --until replace",
     "create": "--rounds 5",
     "footprint": "",
 }
 _HARNESS = ("bench", "testbed", "tests", "examples")
-# Simulated workers are made of the worker's inner classes, which differ between versions.
+# Simulated workers are made of the worker's inner classes, which differ between versions. The checkout's fit those of
+# 0.6.0, whose own simulated workers wait for no other node.
 _FAKE_WORKERS = "bench/fake_workers.py"
+_RELEASE_0_6 = "9bdf0f84"
 _USAGE_ERROR = 2
 
 
@@ -106,9 +108,14 @@ def _build_commit(commit: str, folder: Path) -> Version:
     folder.mkdir()
     build = releases.of_commit(commit, folder)
     harness = _copy_harness(folder / "harness")
-    if (folder / _FAKE_WORKERS).exists():
+    if (folder / _FAKE_WORKERS).exists() and not _has_fake_workers_of_0_6(commit):
         shutil.copy(folder / _FAKE_WORKERS, harness / _FAKE_WORKERS)
     return Version(commit, build.folder, harness)
+
+
+def _has_fake_workers_of_0_6(commit: str) -> bool:
+    argv = ["git", "-C", str(CHECKOUT), "diff", "--quiet", _RELEASE_0_6, commit, "--", _FAKE_WORKERS]
+    return run(argv, check=False).returncode == 0
 
 
 def _copy_harness(folder: Path) -> Path:

@@ -3,7 +3,9 @@
 Each worker joins with a token, opens a session of its own over a connection of its own with the worker's own code
 (`manager_link.session`), heartbeats, and follows the leader wherever it goes.  What it is to run, it reports as
 STARTING, and after `start_s` as RUNNING, as a worker does whose engine takes that long; what it is to stop, it
-reports as stopped.  Like a worker, it repeats all statuses in a session that was not resumed.
+reports as stopped.  Like a worker, it waits for the other nodes before a task with a network starts or stops, and
+repeats all statuses in a session that was not resumed.  It drops what all nodes of a network are sent: a copy for
+each worker would fill the machine's memory.
 
 The parent writes a `Wanted` as one line of JSON to stdin, later the number of workers that are to fall silent;
 a line of JSON (`Standing`) comes back whenever something changed.  The process ends with its stdin.
@@ -17,17 +19,18 @@ import os
 import random
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Coroutine, Iterable
 from dataclasses import asdict, dataclass, replace
+from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
 from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.manager_channel import is_retried
-from swarm_api.defaults import LOAD_PERIOD_S
+from swarm_api.defaults import LOAD_PERIOD_S, MAX_DRAIN_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage, TaskReport
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
@@ -50,6 +53,8 @@ JOINS_AT_ONCE = 16
 JOIN_S = 60.0
 TELL_PERIOD_S = 0.05
 LIVES_S = (1.0, 8.0)  # at least and at most
+DRAIN_S = 1.0
+SHARED_KINDS = ("gateway", "endpoint", "service", "port", "route", "certificate", "proxy")
 
 
 @dataclass(frozen=True)
@@ -78,6 +83,7 @@ class Standing:
     opened: int = 0  # sessions
     assignments: int = 0  # received
     reports: int = 0  # acknowledged
+    stopped: int = 0  # tasks, as the leader knows
 
 
 class _AcknowledgedReports(PendingReports):
@@ -86,13 +92,14 @@ class _AcknowledgedReports(PendingReports):
     def __init__(self) -> None:
         super().__init__()
         self.running: set[str] = set()
-        self.count = 0
+        self.count = self.stopped = 0
 
     def acknowledge(self, reports: Iterable[TaskReport]) -> None:
         reports = list(reports)
         super().acknowledge(reports)
         self.count += len(reports)
         for report in reports:
+            self.stopped += report.status.state == TaskState.TASK_STATE_SHUTDOWN
             if report.status.state == TaskState.TASK_STATE_RUNNING:
                 self.running.add(report.task_id)
             else:
@@ -111,7 +118,8 @@ class FakeWorker:
         self.described.set()
         self.has_updates = asyncio.Event()
         self.has_applied = asyncio.Event()
-        self.start_barrier = self.drain_barrier = Barrier(0)  # no task waits
+        self.start_barrier, self.drain_barrier = Barrier(MAX_START_DELAY_S), Barrier(MAX_DRAIN_S)
+        self._waits: dict[str, asyncio.Task[None]] = {}  # for the other nodes, by the id of the task
         self.contact = LeaderContact(Path(os.devnull), is_needed=lambda: False, on_silence=lambda _: None)
         self.acknowledged = _AcknowledgedReports()
         self.reports: PendingReports = self.acknowledged
@@ -133,11 +141,12 @@ class FakeWorker:
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Take the orders of a message."""
+        self.received += len(message.set)
+        message = _without_shared_items(message)
         verdict = self.assignments.apply(message)
         if verdict is Verdict.APPLIED:
             self.assignments.programmed = self.assignments.stored = self.assignments.received
             self.has_applied.set()
-            self.received += len(message.set)
             self.opened += message.full
             if asks_for_all_statuses(message):
                 for task_id in self._reported:
@@ -151,11 +160,38 @@ class FakeWorker:
 
     def _pursue(self, task: Task) -> None:
         if task.desired_state > TaskState.TASK_STATE_RUNNING:
-            self._reach(task.id, TaskState.TASK_STATE_SHUTDOWN)
+            if task.networks and self._reached(task.id) == TaskState.TASK_STATE_RUNNING:
+                self._wait(task.id, self._drain(task.id))
+            else:
+                self._reach(task.id, TaskState.TASK_STATE_SHUTDOWN)
+        elif task.desired_state < TaskState.TASK_STATE_RUNNING:
+            self._reach(task.id, task.desired_state)
+        elif not task.networks:
+            self._start(task.id)
         elif self._reached(task.id) < TaskState.TASK_STATE_STARTING:
-            self._reach(task.id, min(task.desired_state, TaskState.TASK_STATE_STARTING))
-            if task.desired_state == TaskState.TASK_STATE_RUNNING:
-                asyncio.get_running_loop().call_later(self._start_s, self._run, task.id)
+            self._reach(task.id, TaskState.TASK_STATE_READY)
+            self._wait(task.id, self._start_when_known(task.id))
+
+    def _wait(self, task_id: str, step: Coroutine[Any, Any, None]) -> None:
+        self._stop_waiting(task_id)
+        self._waits[task_id] = asyncio.create_task(step)
+
+    def _stop_waiting(self, task_id: str) -> None:
+        if waiting := self._waits.pop(task_id, None):
+            waiting.cancel()
+
+    async def _drain(self, task_id: str) -> None:
+        await asyncio.gather(self.drain_barrier.wait(), asyncio.sleep(DRAIN_S))
+        self._reach(task_id, TaskState.TASK_STATE_SHUTDOWN)
+
+    async def _start_when_known(self, task_id: str) -> None:
+        await self.start_barrier.wait()
+        self._start(task_id)
+
+    def _start(self, task_id: str) -> None:
+        if self._reached(task_id) < TaskState.TASK_STATE_STARTING:
+            self._reach(task_id, TaskState.TASK_STATE_STARTING)
+            asyncio.get_running_loop().call_later(self._start_s, self._run, task_id)
 
     def _run(self, task_id: str) -> None:
         if self._reached(task_id) == TaskState.TASK_STATE_STARTING:
@@ -185,8 +221,16 @@ class FakeWorker:
 
     def _forget(self, task_id: str) -> None:
         del self._reported[task_id]
+        self._stop_waiting(task_id)
         self.reports.forget(task_id)
         self.acknowledged.running.discard(task_id)
+
+
+def _without_shared_items(message: SessionMessage) -> SessionMessage:
+    """Cut the message after the node's own items, which the leader sends first. Return a copy of that size."""
+    own = list(takewhile(lambda item: item.WhichOneof("item") not in SHARED_KINDS, message.set))
+    del message.set[len(own) :]
+    return SessionMessage.FromString(message.SerializeToString())
 
 
 class _Crew:
@@ -256,6 +300,7 @@ class _Crew:
             opened=sum(worker.opened for worker in workers),
             assignments=sum(worker.received for worker in workers),
             reports=sum(worker.acknowledged.count for worker in workers),
+            stopped=sum(worker.acknowledged.stopped for worker in workers),
         )
 
 
@@ -282,7 +327,7 @@ async def _tell(crew: _Crew) -> None:
 
 
 async def _work() -> None:
-    gc.disable()  # each worker holds the endpoints of a thousand others: a search through all of that takes seconds
+    gc.disable()  # a search through the objects of hundreds of workers would pause all of them
     structlog.configure(
         wrapper_class=structlog.make_filtering_bound_logger(logging.INFO),  # each round of a search is logged at DEBUG
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),

@@ -1,17 +1,20 @@
-"""How three managers fare with a thousand workers: real managers with real disks, workers that only pretend to run.
+"""How three managers fare with many workers: real managers with real disks, workers that only pretend to run.
 
+Services   as compose gives them: every three share a network, and the first of these publishes a port. In every third
+           network the second has a route. With --plain they have none of that
 Measured   join      seconds and the leader's CPU until all workers have a session; the run fails if the term changed
            create    seconds until all tasks (--services services of --replicas each) are known to run, and
-                     the leader's CPU for that
+                     the leader's CPU until all workers have learnt of them; the run fails if a session was lost
            rest      CPU of each manager as a share of one core, over --rest-s seconds, with every worker's heartbeat
                      once a second (beyond 500 workers: 500 a second together); and its resident memory
+           replace   the leader's CPU, beyond that at rest, for a task with a published port that is restarted
            lost      seconds until all tasks run again after the worker with the most tasks fell silent (it is
                      given up after three heartbeats' time)
            scale     seconds until one service has twice its replicas
            failover  seconds from kill -9 of the leader to the next accepted create, and until all workers have
                      a session again; then, after --watch-s seconds more, the nodes that were down at any moment since
                      the kill, and the tasks that were replaced; and the new leader's memory
-Short      --workers 500 --services 15 --until rest --rest-s 10, or --at-once --until join
+Short      --until replace --rest-s 10, or --at-once --until join
 Clock      starts right before the request or the fault; stops when the last worker has the leader's word that its
            report is committed
 Fake       a worker's engine: tasks take 0.1 s to start. Sessions, certificates and reports are a worker's own (see
@@ -33,6 +36,8 @@ from pathlib import Path
 
 from swarm_api.client.client import Client, replicated
 from swarm_api.client.errors import ClientError
+from swarm_api.specs_pb2 import NetworkSpec, ServiceSpec
+from swarm_api.types_pb2 import Annotations
 
 from bench.figures import Check, Figure, Limit, Report
 from bench.fleet import PROCESSES, Fleet, client_of, managers_up, placed_tasks, ready_since
@@ -41,10 +46,13 @@ from testbed.process import cpu_seconds, resident_bytes
 from tests.integration.manager.processes import ManagerProcess
 
 JOIN_S, CREATE_S, SETTLE_S = 360.0, 240.0, 5.0
+QUIET_S = 3.0  # longer than the leader holds back news for a node
+REPLACED_TASKS = 5
+SERVICES_OF_NETWORK, SERVICES_OF_ROUTE = 3, 9
 CREATE_LIMIT = (Limit("worst", 60.0),)
 CPU_LIMIT = (Limit("worst", 50.0),)
 MEMORY_LIMIT = (Limit("worst", 700.0),)
-PHASES = ("join", "create", "rest", "lost", "scale", "failover")
+PHASES = ("join", "create", "rest", "replace", "lost", "scale", "failover")
 NONE = (Limit("worst", 0.0),)
 
 
@@ -70,6 +78,7 @@ class Scale:
         self._options = options
         self._client: Client = client_of(managers)
         self._tasks = options.services * options.replicas
+        self._share_at_rest = 0.0  # of a core, that the leader uses
 
     def run(self) -> None:
         """Everything in turn; the workers end with it."""
@@ -79,7 +88,7 @@ class Scale:
             self._fleet.stop()
 
     def _measure(self) -> None:
-        steps = (self._join, self._create, self._rest, self._lose, self._scale, self._fail_over)
+        steps = (self._join, self._create, self._rest, self._replace, self._lose, self._scale, self._fail_over)
         for step in steps[: PHASES.index(self._options.until) + 1]:
             step()
 
@@ -94,15 +103,31 @@ class Scale:
 
     def _create(self) -> None:
         leader, before, began_ns = self._leader(), Spent.now(self._managers), time.time_ns()
+        opened = self._fleet.now().opened
         for number in range(self._options.services):
-            self._client.services.create(replicated(f"s{number}", "app:1", replicas=self._options.replicas))
+            self._client.services.create(self._prepare_service(number))
         accepted_ns = time.time_ns()
         at_ns = self._wait_running(self._tasks)
         self._took(f"{self._options.services} services created", began_ns, accepted_ns)
         self._took(f"create to {self._tasks} tasks running", began_ns, at_ns, CREATE_LIMIT)
+        self._wait_until_quiet()
         after = Spent.now(self._managers)
         used_s = after.of[_pid(leader)] - before.of[_pid(leader)]
         self._add("create: CPU seconds of the leader", "s", [used_s])
+        self._add("create: sessions lost", "", [self._sessions_lost(opened)], NONE)
+
+    def _prepare_service(self, number: int) -> ServiceSpec:
+        """Return the spec of a service, and create its network if it is the first there."""
+        name, network = f"s{number}", f"n{number // SERVICES_OF_NETWORK}"
+        if self._options.plain:
+            return replicated(name, "app:1", replicas=self._options.replicas)
+        routes = [f"{name}.test:80"] if number % SERVICES_OF_ROUTE == 1 else []
+        spec = replicated(name, "app:1", replicas=self._options.replicas, routes=routes)
+        spec.task.networks.add(target=network)
+        if number % SERVICES_OF_NETWORK == 0:
+            self._client.networks.create(NetworkSpec(annotations=Annotations(name=network)))
+            spec.endpoint.ports.add(target_port=80)
+        return spec
 
     def _rest(self) -> None:
         time.sleep(SETTLE_S)
@@ -111,11 +136,31 @@ class Scale:
         after = Spent.now(self._managers)
         share = {p: 100 * (after.of[p] - before.of[p]) / (after.at_s - before.at_s) for p in before.of}
         led = share.pop(_pid(leader))
+        self._share_at_rest = led / 100
         self._add("rest: CPU of the leader", "% of a core", [led], CPU_LIMIT)
         self._add("rest: CPU of the followers", "% of a core", list(share.values()))
         self._add("rest: memory of the leader", "MiB", [_memory_mib(leader)], MEMORY_LIMIT)
         followers = [_memory_mib(manager) for manager in self._managers if manager is not leader]
         self._add("rest: memory of the followers", "MiB", followers, MEMORY_LIMIT)
+
+    def _replace(self) -> None:
+        leader, opened = _pid(self._leader()), self._fleet.now().opened
+        used_s, took_s = [], []
+        for task in self._client.tasks.list(service="s0")[:REPLACED_TASKS]:
+            before, began_ns = Spent.now(self._managers), time.time_ns()
+            took_s.append((self._restart(task.id) - began_ns) / 1e9)
+            self._wait_until_quiet()
+            after = Spent.now(self._managers)
+            at_rest_s = self._share_at_rest * (after.at_s - before.at_s)
+            used_s.append(after.of[leader] - before.of[leader] - at_rest_s)
+        self._add("a task restarted, to its successor running", "s", took_s)
+        self._add("replace: CPU seconds of the leader", "s", used_s)
+        self._add("replace: sessions lost", "", [self._sessions_lost(opened)], NONE)
+
+    def _restart(self, task_id: str) -> int:
+        stopped = self._fleet.now().stopped
+        self._client.services.restart("s0", [task_id])
+        return self._fleet.wait(lambda now: now.stopped > stopped and now.running == self._tasks, "a restart", CREATE_S)
 
     def _lose(self) -> None:
         began_ns = time.time_ns()
@@ -165,6 +210,15 @@ class Scale:
 
     def _wait_running(self, tasks: int) -> int:
         return self._fleet.wait(lambda now: now.running == tasks, f"{tasks} running tasks", CREATE_S)
+
+    def _wait_until_quiet(self) -> None:
+        told = None
+        while told != (told := self._fleet.now().assignments):
+            time.sleep(QUIET_S)
+
+    def _sessions_lost(self, opened_before: int) -> int:
+        now = self._fleet.now()
+        return now.opened - opened_before + now.joined - now.sessions
 
     def _create_persistently(self, name: str) -> int:
         for refused in range(1000):
@@ -228,9 +282,10 @@ def _folder(options: argparse.Namespace) -> Iterator[Path]:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    numbers = {"workers": 1000, "services": 30, "replicas": 1000, "rest-s": 60, "watch-s": 30, "processes": PROCESSES}
+    numbers = {"workers": 500, "services": 300, "replicas": 10, "rest-s": 60, "watch-s": 30, "processes": PROCESSES}
     for name, number in numbers.items():
         parser.add_argument(f"--{name}", type=int, default=number, help=f"default: {number}")
+    parser.add_argument("--plain", action="store_true", help="services without networks, ports and routes")
     parser.add_argument("--at-once", action="store_true", help="all workers join at the same moment")
     parser.add_argument("--until", choices=PHASES, default=PHASES[-1], help="the last phase (default: failover)")
     parser.add_argument("--folder", default="/var/tmp", help="on a real disk (default: /var/tmp)")
