@@ -21,6 +21,7 @@
     unused_images_age = "7d"
     unused_images_size = "10g"
     image_names_from = "nodes"
+    registry_copies = "on"
 """
 
 import re

@@ -7,8 +7,10 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarm_api import images_pb2 as _images_pb2
 from swarm_api import node_backups_pb2 as _node_backups_pb2
 from swarm_api import transfers_pb2 as _transfers_pb2
+from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -51,6 +53,40 @@ class ImageSnapshotRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImageSnapshotRequest: _TypeAlias = ImageSnapshotRequest  # noqa: Y015
+
+@_typing.final
+class KeepImageRequest(_message.Message):
+    """A registry's image, and where it comes from."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    FOUND_FIELD_NUMBER: _builtins.int
+    REGISTRY_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """pinned to a digest, or that of a spare copy"""
+    @_builtins.property
+    def found(self) -> _images_pb2.FindImageResponse:
+        """the nodes that offer it"""
+
+    @_builtins.property
+    def registry(self) -> _types_pb2.RegistrySources:
+        """confirms a pinned image unless `found` has full trust"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        found: _images_pb2.FindImageResponse | None = ...,
+        registry: _types_pb2.RegistrySources | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["found", b"found", "registry", b"registry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["found", b"found", "name", b"name", "registry", b"registry"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeepImageRequest: _TypeAlias = KeepImageRequest  # noqa: Y015
 
 @_typing.final
 class OfferImageRequest(_message.Message):

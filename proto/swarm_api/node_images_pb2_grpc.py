@@ -52,6 +52,11 @@ class NodeImageStoreStub:
                 request_serializer=swarm__api_dot_node__images__pb2.FetchImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.ImageProgress.FromString,
                 _registered_method=True)
+        self.KeepImage = channel.unary_unary(
+                '/swarm.v1.NodeImageStore/KeepImage',
+                request_serializer=swarm__api_dot_node__images__pb2.KeepImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
+                _registered_method=True)
         self.StoreImage = channel.unary_unary(
                 '/swarm.v1.NodeImageStore/StoreImage',
                 request_serializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
@@ -88,6 +93,13 @@ class NodeImageStoreServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def KeepImage(self, request, context):
+        """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def StoreImage(self, request, context):
         """Stores an image in a backup target, as the file /image.tar, which `docker load` reads.
         """
@@ -119,6 +131,11 @@ def add_NodeImageStoreServicer_to_server(servicer, server):
                     servicer.FetchImage,
                     request_deserializer=swarm__api_dot_node__images__pb2.FetchImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.ImageProgress.SerializeToString,
+            ),
+            'KeepImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.KeepImage,
+                    request_deserializer=swarm__api_dot_node__images__pb2.KeepImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
             ),
             'StoreImage': grpc.unary_unary_rpc_method_handler(
                     servicer.StoreImage,
@@ -212,6 +229,33 @@ class NodeImageStore:
             '/swarm.v1.NodeImageStore/FetchImage',
             swarm__api_dot_node__images__pb2.FetchImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.ImageProgress.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def KeepImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeImageStore/KeepImage',
+            swarm__api_dot_node__images__pb2.KeepImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.ImageOnNode.FromString,
             options,
             channel_credentials,
             insecure,

@@ -40,6 +40,8 @@ class NodeImageStoreStub:
     """Offers an image to another node until the call ends. The parts are "manifest", an ImageManifest, and each layer's digest."""
     FetchImage: _grpc.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]
     """Fetches an image unless the node has it, and names it."""
+    KeepImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]
+    """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
     StoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]
@@ -54,6 +56,8 @@ class NodeImageStoreAsyncStub(NodeImageStoreStub):
     """Offers an image to another node until the call ends. The parts are "manifest", an ImageManifest, and each layer's digest."""
     FetchImage: _aio.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]  # type: ignore[assignment]
     """Fetches an image unless the node has it, and names it."""
+    KeepImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
+    """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
     StoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]  # type: ignore[assignment]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
@@ -83,6 +87,14 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.ImageProgress], _abc.AsyncIterator[_images_pb2.ImageProgress]]:
         """Fetches an image unless the node has it, and names it."""
+
+    @_abc_1.abstractmethod
+    def KeepImage(
+        self,
+        request: _node_images_pb2.KeepImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
+        """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
 
     @_abc_1.abstractmethod
     def StoreImage(

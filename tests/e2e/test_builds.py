@@ -80,6 +80,11 @@ class Project:
         forget(self.swarm, image.rpartition(":")[0], spare_used=True)
 
 
+def has_copy(host: Host, image: str) -> bool:
+    """Say whether the host has a pinned version of the image."""
+    return any(name.startswith(f"{image.rpartition(':')[0]}:sha256-") for name in host.engine.images())
+
+
 def forget(swarm: Swarm, repository: str, *, spare_used: bool = False) -> None:
     """Remove a repository's images behind the cluster's back."""
     for host in swarm.hosts:
@@ -163,8 +168,9 @@ def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, 
     assert project.read("/version") == {"n2": "old"}
 
     maker.release(image, "new")
-    forget(swarm, image.removesuffix(":1"))
+    swarm.wait(lambda: has_copy(swarm.hosts[0], image), "the manager's copy, which must not come later", 90)
     registry.set_password("second-password")
+    forget(swarm, image.removesuffix(":1"))
     project.write("n3", image=image)
     project.cli("up -d")
     if not swarm.hosts[1].engine.has_containerd_store():  # where a running task's image keeps its digest, for n3
@@ -222,3 +228,31 @@ def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path
     project.cli("stack rollback")
     project.cli("up")
     assert project.read("/version") == {"n1": "1"}
+
+
+def test_a_service_outlives_its_node_after_the_login_has_expired(
+    testbed: Testbed, swarm: Swarm, tmp_path: Path
+) -> None:
+    manager, heir, lost = swarm.hosts
+    registry = Registry(manager, 5003, tmp_path)
+    registry.start("token", tls=True)
+    registry.be_trusted_by(swarm.hosts)
+    project, image = Project(swarm, tmp_path / "expired"), f"{registry.address}/expired:1"
+    project.login(registry, "token")
+    project.release(image, "kept")
+    forget(swarm, image.removesuffix(":1"))
+    project.write(image=image, restart="always", deploy={"placement": {"constraints": ["node.role==worker"]}})
+    swarm.cli("node", "update", "--availability", "pause", heir.name)
+    project.cli("up")
+    swarm.cli("node", "update", "--availability", "active", heir.name)
+    swarm.wait(lambda: has_copy(manager, image), "the manager's copy", 90)
+    assert not has_copy(heir, image)
+    registry.set_password("expired")
+    lost.power_off()
+    try:
+        label = f"swarm.service.name={project.service}"
+        swarm.wait(lambda: "running" in [one["State"] for one in heir.engine.containers(label=label)], "healing", 120)
+    finally:
+        testbed.power_on(lost)
+        swarm.wait_ready()
+    project.cli("down -t 0")

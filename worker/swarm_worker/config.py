@@ -52,6 +52,7 @@ class Config(DaemonSettings):
     unused_images_age: str = "7d"
     unused_images_size: str = "10g"
     image_names_from: str = "nodes"
+    registry_copies: str = "on"
 
     @property
     def unused_images_age_s(self) -> float:
@@ -79,6 +80,8 @@ def parse(arguments: Sequence[str]) -> Config:
         raise ConfigError(f"docker_host must be an address like {DOCKER_HOST}, not {config.docker_host!r}.")
     if config.image_names_from not in ("nodes", "managers"):
         raise ConfigError(f"image_names_from must be nodes or managers, not {config.image_names_from!r}.")
+    if config.registry_copies not in ("on", "off"):
+        raise ConfigError(f"registry_copies must be on or off, not {config.registry_copies!r}.")
     if config.floating_address_hook and not config.floating_address_hook.startswith("/"):
         raise ConfigError(f"floating_address_hook must be an absolute path, not {config.floating_address_hook!r}.")
     for name, read in _QUANTITIES.items():

@@ -12,15 +12,19 @@ from contextlib import asynccontextmanager, suppress
 import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import digest_in, spare_name
+from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.images.reports import may_be_cut, report_of
-from swarm_api.images_pb2 import ImageOnNode, ListImagesRequest, NodeImages
-from swarm_api.kinds import NODE, SERVICE
-from swarm_api.objects_pb2 import Node, ReportedImage, Service
+from swarm_api.images_pb2 import FindImageResponse, ImageOnNode, ListImagesRequest, NodeImages
+from swarm_api.kinds import NODE, SECRET, SERVICE
+from swarm_api.node_images_pb2 import KeepImageRequest
+from swarm_api.objects_pb2 import Node, ReportedImage, Secret, Service
+from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.states import has_engine
+from swarm_api.types_pb2 import RegistrySources
 
 from swarm_manager.control import backup_repositories
 from swarm_manager.core.cluster import image_copies as copies
-from swarm_manager.core.cluster.image_copies import Shortage
+from swarm_manager.core.cluster.image_copies import RegistryShortage, Shortage
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
@@ -33,7 +37,9 @@ from swarm_manager.store.interface import Store
 _log = structlog.get_logger("images")
 _COPIES_AT_ONCE = 4
 _COPY_TIMEOUT_S = 3600.0
+_LOGIN_TIMEOUT_S = 45.0
 _MAX_RETRY_S = 300.0
+_MAX_REGISTRY_RETRY_S = 3600.0  # a registry may count each try, and a new login ends the pause
 
 
 class ImageKeeper:
@@ -47,6 +53,8 @@ class ImageKeeper:
         self._repositories = repositories
         self._changed = asyncio.Event()
         self._turns = asyncio.Semaphore(_COPIES_AT_ONCE)
+        self._registry_turns = asyncio.Semaphore(_COPIES_AT_ONCE)  # a deploy waits for the others
+        self._next_login = asyncio.Event()
         self._shortages: dict[Shortage, Shortage] = {}  # the latest details of each; they restart no transfer
         self._copying: dict[Shortage, asyncio.Task[None]] = {}
         self._judged: View | None = None  # the state of the last decision, if only services have changed since
@@ -78,7 +86,7 @@ class ImageKeeper:
                 self._judged = view
                 for node_id in copies.nodes_to_ask(view, {name: needs[name] for name in doubtful if name not in known}):
                     self._list_soon(node_id)
-                found = [] if self._removals else list(copies.shortages(view, doubtful, self._listings))
+                found = [] if self._removals else list(copies.all_shortages(view, doubtful, self._listings))
                 self._shortages = {short: short for short in found if any(copies.receivers(view, short))}
                 for shortage in self._copying.keys() - self._shortages.keys():
                     self._copying.pop(shortage).cancel()
@@ -107,7 +115,7 @@ class ImageKeeper:
             for node_id in view.nodes:
                 self._review(node_id)
             with suppress(TooOldError):
-                async for batches in self._store.follow(view.index, about=(SERVICE, NODE)):
+                async for batches in self._store.follow(view.index, about=(SERVICE, NODE, SECRET)):
                     for event in (event for batch in batches for event in batch.events):
                         self._notice(event)
 
@@ -123,27 +131,40 @@ class ImageKeeper:
             self._changed.set()
         elif isinstance(old or new, Node):
             self._review(event.id)
+        elif isinstance(secret := new or old, Secret) and REGISTRY_LABEL in secret.spec.annotations.labels:
+            self._next_login.set()
+            self._next_login = asyncio.Event()
 
     # Copies
 
     async def _remedy(self, key: Shortage) -> None:
         """Copy until the nodes' reports end the shortage, which cancels this."""
         failures, delay_s = Counter[str](), self._pause_s
+        is_of_registry, served = isinstance(key, RegistryShortage), set[str]()
         while True:
-            async with self._turns:
+            next_login = self._next_login
+            async with self._registry_turns if is_of_registry else self._turns:
                 view, shortage = self._store.snapshot, self._shortages[key]
-                if (node_id := copies.best_receiver(view, shortage, failures)) is not None:
+                node_id = copies.best_receiver(view, shortage, failures)
+                if node_id is not None and not (is_of_registry and copies.is_preparing(view, shortage, node_id)):
                     log = _log.bind(image=shortage.name, node=view.name_of_node(node_id))
                     try:
-                        await self._copy(shortage, node_id)
+                        if is_of_registry:
+                            await self._keep(shortage, node_id, is_retry=bool(failures))
+                        else:
+                            await self._copy(shortage, node_id)
                         log.info("spare copy of an image made")
+                        if node_id not in served:  # the next copy need not wait for earlier failures
+                            served.add(node_id)
+                            delay_s = self._pause_s
                     except sources.NODE_ERRORS as error:
                         failures[node_id] += 1
                         reason = str(error)[:MAX_PROBLEM_LENGTH] or sources.NO_ANSWER
                         log.warning("spare copy of an image not made", reason=reason)
                     self._review(node_id)
-            delay_s = min(2 * delay_s, _MAX_RETRY_S)
-            await asyncio.sleep(delay_s)
+            delay_s = min(2 * delay_s, _MAX_REGISTRY_RETRY_S if is_of_registry else _MAX_RETRY_S)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(next_login.wait(), delay_s)
 
     async def _copy(self, shortage: Shortage, node_id: str) -> None:
         claims = await sources.survey(self._nodes, sources.some_of(shortage.sources), shortage.known_as)
@@ -156,6 +177,38 @@ class ImageKeeper:
         wanted = ImageOnNode(node_id=node_id, name=spare_name(shortage.name), id=image_id)
         async with asyncio.timeout(_COPY_TIMEOUT_S):
             await sources.bring(self._store.snapshot, self._nodes, sources.holders_of(claims, image_id), wanted)
+
+    async def _keep(self, shortage: Shortage, node_id: str, *, is_retry: bool) -> None:
+        """Have a manager keep a registry's image. Another manager's word does without the registry."""
+        view, name = self._store.snapshot, shortage.name
+        asked = {*shortage.sources.intersection(shortage.keepers), *sources.some_of(shortage.sources)}
+        claims = await sources.survey(self._nodes, asked, name)
+        found = sources.judge(view, name, claims, ())
+        if not found.id:
+            for source in claims:  # their reports may be outdated
+                self._list_soon(source)
+            raise UnavailableError("No node offers it.")
+        request = KeepImageRequest(name=spare_name(name), found=found)
+        if digest_in(name) and found.trust != FindImageResponse.TRUST_FULL:
+            request.registry.CopyFrom(await self._login(shortage, node_id, is_retry=is_retry))
+        async with asyncio.timeout(_COPY_TIMEOUT_S):
+            await sources.keep(view, self._nodes, sources.holders_of(claims, found.id), node_id, request)
+
+    async def _login(self, shortage: Shortage, node_id: str, *, is_retry: bool) -> RegistrySources:
+        """Return a login of the image's services. In doubt it is tested first, so that no layers travel in vain."""
+        logins = copies.logins_for(self._store.snapshot, shortage)
+        if len(logins) == 1 and not is_retry:
+            return logins[0]
+        failure: Exception = UnavailableError("None of its services may ask a registry.")
+        for login in logins:
+            request = ResolveImageRequest(image=shortage.name, sources=login, needs_platforms=True)
+            try:
+                await ask_node(self._nodes, node_id, "ResolveImage", request, ResolveImageResponse, _LOGIN_TIMEOUT_S)
+            except sources.NODE_ERRORS as error:
+                failure = error
+            else:
+                return login
+        raise failure
 
     # What descriptions do not tell
 
@@ -197,4 +250,5 @@ class ImageKeeper:
 
 
 def _what_matters(node: Node) -> tuple[object, ...]:
-    return copies.keeps_images(node), has_engine(node), node.description.disk.is_full, node.description.images
+    room = node.description.disk.is_full, copies.takes_registry_copies(node)
+    return copies.keeps_images(node), has_engine(node), sources.is_manager(node), room, node.description.images

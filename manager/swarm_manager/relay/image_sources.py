@@ -15,7 +15,7 @@ from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, liste
 from swarm_api.images.reports import may_be_cut
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.kinds import name_of
-from swarm_api.node_images_pb2 import FetchImageRequest, ImageSnapshotRequest, OfferImageRequest
+from swarm_api.node_images_pb2 import FetchImageRequest, ImageSnapshotRequest, KeepImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.platforms import known_platforms
 from swarm_api.states import has_engine
@@ -219,6 +219,13 @@ async def bring(view: View, nodes: NodeCalls, holders: Collection[str], wanted: 
         async with aclosing(nodes.call(wanted.node_id, "FetchImage", serialized(request))) as progress:
             async for _ in progress:
                 pass
+
+
+async def keep(view: View, nodes: NodeCalls, holders: Collection[str], node_id: str, request: KeepImageRequest) -> None:
+    """Have a manager's node fetch a copy of a registry's image from the holders. Raises `NODE_ERRORS`."""
+    async with offers(view, nodes, holders, OfferImageRequest(id=request.found.id, reader_id=node_id)) as offered:
+        request.found.sources.extend(offered)
+        await ask_node(nodes, node_id, "KeepImage", request, ImageOnNode)
 
 
 async def from_targets(view: View, nodes: NodeCalls, reader: str, name: str) -> FindImageResponse | None:

@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import (
+    SPARE_PREFIX,
     all_names,
     digest_in,
     is_digest,
@@ -55,6 +56,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
 from swarm_manager.core.access.pulled_images import pulled_digest
 from swarm_manager.core.backups.loaders import loading_specs
+from swarm_manager.core.cluster.image_copies import all_needs
 from swarm_manager.core.orchestrate.volumes.volume_moves import arriving_specs
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -343,7 +345,9 @@ class ImageRpcs:
         view = await self._store.catch_up()
         noted = set(filter(None, map(noted_name, view.configs.values())))
         awaited = {*noted, *map(digest_in, noted)}.intersection(request.names)
-        return ImageNames(names=sorted(_kept(view).intersection(request.names)), awaited=sorted(awaited))
+        needs = all_needs(view)
+        needed = (name for name in request.names if name.removeprefix(SPARE_PREFIX) in needs)
+        return ImageNames(names=sorted(_kept(view).intersection(request.names)), awaited=sorted(awaited), needed=needed)
 
     async def _survey_all(self, name: str, reader: str, others: list[str]) -> sources.Claims:
         """What the others have. Readers share a survey: when all nodes lack an image, each would ask all the rest."""

@@ -1,4 +1,7 @@
-"""The tags that this node pulled for tasks. Unlike those that people give, they only show what a registry once had."""
+"""Names that this node got by itself: tags that it pulled for tasks, or those of its copies of registries' images.
+
+Unlike the tags that people give, they only show what a registry once had.
+"""
 
 import json
 import threading
@@ -7,6 +10,8 @@ from pathlib import Path
 
 from swarm_api.files.atomic_file import write_private
 from swarm_api.images.image_names import listed_name
+
+COPIES_FILE = "copies.json"
 
 
 class PulledNames:
@@ -18,6 +23,10 @@ class PulledNames:
         self._ids: dict[str, str] = {}
         with suppress(OSError, ValueError, TypeError):  # without the file, every tag counts as a person's
             self._ids = dict(json.loads(file.read_bytes()))
+
+    def is_empty(self) -> bool:
+        """Say whether no name is noted. Does not block."""
+        return not self._ids
 
     def has(self, name: str, engine_id: str) -> bool:
         """Say whether a pull gave this image the name. Does not block."""

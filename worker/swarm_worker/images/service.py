@@ -10,6 +10,7 @@ import structlog
 from swarm_api.images.image_archive import sizes_of
 from swarm_api.images.image_names import SPARE_PREFIX, digest_in, digest_of
 from swarm_api.images_pb2 import (
+    Image,
     ImageManifest,
     ImageOnNode,
     ImageProgress,
@@ -28,7 +29,7 @@ from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
-from swarm_worker.images.pulled_names import PulledNames
+from swarm_worker.images.pulled_names import COPIES_FILE, PulledNames
 from swarm_worker.images.snapshots import IMAGE_FILE, ImageReader, send_image
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
@@ -51,6 +52,7 @@ class ImageService:
         """`describe` tells the managers which images the node has now."""
         self.store = store
         self.describe = describe
+        self.copies = PulledNames(store.incoming.with_name(COPIES_FILE))  # see `registry_copies.py`
         self._pulled = PulledNames(store.incoming.with_name("pulled.json"))
         self._transfers = transfers
         self._trusts_workers = trusts_workers
@@ -64,6 +66,7 @@ class ImageService:
         """Take over an image that was built or pulled here under this name or id; its id."""
         await in_thread(self.store.complete, name)
         await in_thread(self.store.manage, name)
+        await in_thread(self.copies.discard, name)
         await self.describe()
         return (await self.LookUpImage(ImageOnNode(name=name))).id
 
@@ -128,6 +131,23 @@ class ImageService:
                 return
         raise RefusedError(failure or "no node that has the image answers")
 
+    async def size_of(self, image_id: str, sources: Sequence[TransferSource]) -> int:
+        """Return the bytes of an image's layers, as the first source that answers claims. RefusedError: none does."""
+        failure = ""
+        for source in sources:
+            try:
+                manifest = await read_manifest(self._transfers.read, source, image_id, pace_of(is_last=True))
+                return sum(sizes_of(manifest).values())
+            except (CallError, OSError) as error:
+                failure = failure or str(error)
+        raise RefusedError(failure or "no node that has the image answers")
+
+    def is_registry_copy(self, image: Image) -> bool:
+        """Say whether an image that the store has listed is here only as the copy of a registry's image."""
+        tags = [name for name in image.names if "@" not in name]
+        is_copy = bool(tags) and all(self.copies.has(tag, image.engine_id) for tag in tags)
+        return is_copy and image.is_managed and not image.has_containers
+
     async def discard(self, image_id: str, unless_in: str) -> None:
         """As `ImageStore.discard`, unless another caller is receiving the image."""
         await self._loads.wait(image_id)
@@ -179,6 +199,7 @@ class ImageService:
             fetching.cancel()
         await in_thread(self.store.name, request.id, request.name)
         await in_thread(self._pulled.discard, request.name)
+        await in_thread(self.copies.discard, request.name)
         await self.describe()
 
     async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:

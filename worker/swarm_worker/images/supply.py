@@ -50,8 +50,26 @@ class Supply:
         if here := await in_thread(self._images.store.find_pinned, self._name):
             await in_thread(self._images.store.name, here.engine_id, self._name)
             return
-        try:
+        async with self._discarding_unconfirmed():
             await self._search(pull, trusts_workers=trusts_workers)
+
+    async def run_with(
+        self, found: FindImageResponse, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool
+    ) -> None:
+        """Have the image under its name, from nodes that the leader has found already. RefusedError says why not."""
+        if found.trust == FindImageResponse.TRUST_FULL:
+            if not await self._take(found):
+                raise RefusedError(self._outcome)
+            return
+        async with self._discarding_unconfirmed():
+            if trusts_workers:
+                await self._load_unconfirmed(found)
+            await self._images.adopt_pulled(self._name, pull)
+
+    @asynccontextmanager
+    async def _discarding_unconfirmed(self) -> AsyncIterator[None]:
+        try:
+            yield
         finally:
             for image_id in self._unconfirmed:
                 try:

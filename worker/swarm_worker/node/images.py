@@ -3,27 +3,30 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 import grpc
 import structlog
 from swarm_api import images_pb2, node_images_pb2
-from swarm_api.images.image_names import id_bytes
+from swarm_api.images.image_names import all_names, id_bytes
 from swarm_api.images_pb2 import ImageNames
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.objects_pb2 import ReportedImage
 
 from swarm_worker.config import Config
 from swarm_worker.errors import CallError
+from swarm_worker.images.pulled_names import COPIES_FILE
 from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.tasks.runtime import EngineError
 from swarm_worker.transfers.service import Transfers
 
 if TYPE_CHECKING:
+    from swarm_worker.images.registry_copies import RegistryCopies
     from swarm_worker.images.service import ImageService
 
 COLLECT_INTERVAL_S = 600.0
+_ROOM_INTERVAL_S = 30.0
 _ASK_TIMEOUT_S = 30.0
 _OF_USERS = images_pb2.DESCRIPTOR.services_by_name["Images"]
 IMAGE_RPCS = {
@@ -62,6 +65,21 @@ class Images:
         trusts_workers = self._config.image_names_from == "nodes"
         return ImageService(store, self._transfers, self._describe, trusts_workers=trusts_workers)
 
+    @cached_property
+    def _copies(self) -> "RegistryCopies":
+        from swarm_worker.engine import registry
+        from swarm_worker.engine.api import DockerApi
+        from swarm_worker.images.registry_copies import RegistryCopies
+
+        config = self._config
+        return RegistryCopies(
+            self.service,
+            self._leader,
+            partial(registry.pull, DockerApi(config.docker_host)),
+            is_on=config.registry_copies == "on",
+            trusts_workers=config.image_names_from == "nodes",
+        )
+
     async def provide(self, name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
         """See `tasks.executor.ProvideImage`."""
         from swarm_worker.images.supply import Supply
@@ -89,8 +107,9 @@ class Images:
 
     async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""
+        servicer = self._copies if rpc == "KeepImage" else self.service
         try:
-            async with aclosing(call_method(self.service, IMAGE_RPCS[rpc], requests)) as answers:
+            async with aclosing(call_method(servicer, IMAGE_RPCS[rpc], requests)) as answers:
                 async for answer in answers:
                     yield answer
         except (EngineError, OSError) as error:
@@ -111,8 +130,22 @@ class Images:
             except (EngineError, OSError, grpc.aio.AioRpcError) as error:
                 log.info("unused images stay for now", reason=str(error))
 
+    async def keep_room(self) -> None:
+        """Give up copies of registries' images whenever the disk runs short, until cancelled."""
+        while True:
+            await asyncio.sleep(_ROOM_INTERVAL_S)
+            if (self._config.images_dir / COPIES_FILE).exists():
+                try:
+                    await self._copies.give_up()
+                except (EngineError, OSError) as error:
+                    log.info("copies of registries' images stay for now", reason=str(error))
+
     async def _kept(self, names: list[str]) -> set[str]:
-        return set((await self._ask_about(names)).names)
+        """Return those that must stay. The copy of a registry's image does not stay for older revisions."""
+        answer = await self._ask_about(names)
+        copies = filter(self.service.is_registry_copy, await asyncio.to_thread(self.service.store.all))
+        unneeded = (all_names(copy) for copy in copies if set(answer.needed).isdisjoint(copy.names))
+        return set(answer.names).difference(*unneeded)
 
     async def _awaited(self, names: list[str]) -> set[str]:
         return set((await self._ask_about(names)).awaited)

@@ -112,6 +112,7 @@ class NodeServices:
             provide_by_pull=self._images.provide_by_pull,
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
+            takes_registry_copies=config.registry_copies == "on",
             web_problem=self._web_problem,
             manager_problem=lambda: self.manager_problem,
             log_drain_problem=lambda: self._log_drain.problem.text,
@@ -227,6 +228,7 @@ class NodeServices:
                 self._group.create_task(self._certificates.run(), name="certificates")
                 self._group.create_task(self._floating.run(), name="floating")  # the agent has loaded the assignments
                 self._group.create_task(self._images.collect_garbage(), name="images")
+                self._group.create_task(self._images.keep_room(), name="room for images")
                 self._group.create_task(self._log_keeper.run(), name="kept logs")
                 self._group.create_task(self._readings.run(), name="readings")
                 self._group.create_task(self._log_drain.run(), name="log drain")

@@ -67,6 +67,7 @@ class Agent:
         provide_by_pull: ProvideImage = only_pull,
         pin_copy: PinCopy = no_copy,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
+        takes_registry_copies: bool = False,
         web_problem: Callable[[], str] = str,
         manager_problem: Callable[[], str] = str,
         log_drain_problem: Callable[[], str] = str,
@@ -96,6 +97,7 @@ class Agent:
         self._keep_log = keep_log
         self._has_clients = has_clients
         self._identify_images = identify_images
+        self._takes_registry_copies = takes_registry_copies
         self._web_problem = web_problem
         self._manager_problem = manager_problem
         self._log_drain_problem = log_drain_problem
@@ -440,6 +442,7 @@ class Agent:
         if description.engine_error:  # the images are still there, and the managers compare others' claims with them
             description.images.extend(self.description.images)
         self._identify_images(description.images)
+        description.takes_registry_copies = self._takes_registry_copies
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
         self._network_condition = self._network.condition
         description.MergeFrom(self._network_condition)

@@ -4,8 +4,12 @@ Theory of operation
     An image that no registry can supply is lost with its node, so two nodes of its platform should have it.  Copies on
     nodes that are down, drained or without an engine do not count, but a drained node still sends its own.
 
-    A pinned image is known by its id, which no registry serves.  A pin to a registry's digest matches no id, and so
-    needs nothing.  An unpinned name stands for whatever the nodes have under it.
+    A pinned image is known by its id, which no registry serves.  A pin to a registry's digest matches no id.
+    An unpinned name stands for whatever the nodes have under it.
+
+    A registry's image is kept on two managers, because its login may expire, and nodes believe no worker about a
+    digest.  One would not do: it may be the node that is lost.  These copies only take room that is to spare, so their
+    lack is no problem that users are told of, or that a deploy waits for.
 
     A copy never gets a plain name (`spare_name`).  That would move a tag, turn a worker's word into a manager's, and
     contradict the next image that is loaded under the name.
@@ -17,14 +21,22 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from types import MappingProxyType
 
+from swarm_api.images._room import has_ample_room
 from swarm_api.images.image_names import digest_in, listed_name, needed_images, spare_name
 from swarm_api.images.listing import short_name
 from swarm_api.images.reports import may_be_cut
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Node, ReportedImage, Service
 from swarm_api.states import has_engine
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_ROLE_MANAGER, NODE_STATE_DOWN
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    NODE_ROLE_MANAGER,
+    NODE_STATE_DOWN,
+    TASK_STATE_PREPARING,
+    RegistrySources,
+)
 
+from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
 from swarm_manager.core.releases import held_revisions
@@ -54,6 +66,19 @@ class Shortage:
     holders: frozenset[str] = field(compare=False)  #: ids of all nodes that have it
     service_ids: Collection[str] = field(compare=False)
     keepers: Collection[str] = field(compare=False)  #: ids of the nodes on which a copy counts
+
+
+@dataclass(frozen=True, slots=True)
+class RegistryShortage(Shortage):
+    """A registry's image that too few managers have. It stays the same one while more nodes pull the image."""
+
+    sources: frozenset[str] = field(compare=False)
+    keepers: frozenset[str]
+
+
+def takes_registry_copies(node: Node) -> bool:
+    """Tell whether the node would take a copy of a registry's image now."""
+    return _is_manager(node) and node.description.takes_registry_copies and has_ample_room(node.description.disk)
 
 
 def keeps_images(node: Node) -> bool:
@@ -93,15 +118,30 @@ def needs_in_doubt(old: View, new: View, were_short: Iterable[str]) -> Needs:
 
 def shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -> Iterator[Shortage]:
     """Yield the images that one node can send and another should get."""
-    if not needs:
-        return
-    keys = {key for name in needs for key in (digest_in(name) or name, spare_name(name))}
-    platforms: dict[tuple[str, str], list[Node]] = {}
-    for node in view.nodes.values():
-        platforms.setdefault((node.description.platform.os, node.description.platform.architecture), []).append(node)
-    for nodes in platforms.values():
-        stock = _Stock(view, nodes, keys, listings)
+    for stock in _stocks(view, needs, listings):
         yield from filter(None, (stock.shortage(name, service_ids) for name, service_ids in needs.items()))
+
+
+def all_shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -> Iterator[Shortage]:
+    """Yield the `shortages`, and the registries' images of which a manager can take a copy."""
+    for stock in _stocks(view, needs, listings):
+        for name, service_ids in needs.items():
+            if found := stock.shortage(name, service_ids) or stock.registry_shortage(name, service_ids):
+                yield found
+
+
+def logins_for(view: View, shortage: Shortage) -> list[RegistrySources]:
+    """Return each way in which the services that need an image may ask its registry."""
+    services = filter(None, map(view.services.get, sorted(shortage.service_ids)))
+    pulling = (service for service in services if not _never_pulls(service))
+    ways = (sources_of(view, name_of(service), shortage.name) for service in pulling)
+    return list({way.SerializeToString(): way for way in ways}.values())
+
+
+def is_preparing(view: View, shortage: Shortage, node_id: str) -> bool:
+    """Tell whether a task on the node may be fetching the image. Two pulls would remove each other's tags."""
+    tasks = (task for task in view.tasks_on_node(node_id).values() if task.service_id in shortage.service_ids)
+    return any(task.status.state <= TASK_STATE_PREPARING for task in tasks)
 
 
 def reported_shortages(view: View, needs: Needs) -> list[Shortage]:
@@ -125,9 +165,11 @@ def shortage_warning(view: View, shortage: Shortage) -> str:
 
 def receivers(view: View, shortage: Shortage) -> Iterator[Node]:
     """Yield the nodes that can take a copy now."""
+    is_optional = isinstance(shortage, RegistryShortage)
     for node_id in shortage.keepers:
         node = view.nodes.get(node_id, Node())
-        if node_id not in shortage.holders and has_engine(node) and not node.description.disk.is_full:
+        has_room = takes_registry_copies(node) if is_optional else not node.description.disk.is_full
+        if node_id not in shortage.holders and has_engine(node) and has_room:
             yield node
 
 
@@ -174,6 +216,25 @@ def _nodes_with_tasks(view: View, service_ids: Iterable[str]) -> set[str]:
     return {task.node_id for key in service_ids for task in placed_tasks(view.tasks_of_service(key).values())}
 
 
+def _is_manager(node: Node) -> bool:
+    return node.role == node.spec.role == NODE_ROLE_MANAGER
+
+
+def _never_pulls(service: Service) -> bool:
+    container = service.spec.task.container
+    return container.pull_policy == container.PULL_POLICY_NEVER
+
+
+def _stocks(view: View, needs: Needs, listings: Listings) -> Iterator["_Stock"]:
+    if not needs:
+        return
+    keys = {key for name in needs for key in (digest_in(name) or name, spare_name(name), name)}
+    platforms: dict[tuple[str, str], list[Node]] = {}
+    for node in view.nodes.values():
+        platforms.setdefault((node.description.platform.os, node.description.platform.architecture), []).append(node)
+    yield from (_Stock(view, nodes, keys, listings) for nodes in platforms.values())
+
+
 class _Stock:
     """Which nodes of one platform have which of the needed images."""
 
@@ -181,6 +242,9 @@ class _Stock:
         self._view, self._listings = view, dict(listings)
         self._keepers = frozenset(node.id for node in nodes if keeps_images(node))
         self._senders = frozenset(node.id for node in nodes if has_engine(node))
+        managers = [node for node in nodes if _is_manager(node) and has_engine(node)]  # they are often drained for good
+        self._managers = frozenset(node.id for node in managers)
+        self._takers = frozenset(node.id for node in managers if takes_registry_copies(node))
         self._holders: dict[str, set[str]] = {}
         for node in nodes:
             for key in keys.intersection(listings.get(node.id, view.facts[node.id].images)):
@@ -206,6 +270,27 @@ class _Stock:
         if not sources or self._suffice(holders):
             return None
         return Shortage(name, known_as, sources, frozenset(holders), service_ids, self._keepers)
+
+    def registry_shortage(self, name: str, service_ids: Collection[str]) -> RegistryShortage | None:
+        """Return what a registry's image lacks, if a manager can and should get a copy."""
+        named = self._holders.get(name, set())
+        sources = self._senders & named
+        if not sources or not self._lack_copy(named):
+            return None
+        if digest_in(name):
+            holders = named
+            is_of_registry = all(image.is_engine_id for image in self._copies(digest_in(name)).values())
+        else:
+            originals, spares = self._copies(name), self._copies(spare_name(name))
+            ids = {image.id for image in originals.values()}
+            holders = {*named, *(node_id for node_id, image in spares.items() if image.id in ids)}
+            is_of_registry = any(image.has_registry for image in originals.values())
+        if not is_of_registry or not self._lack_copy(holders):
+            return None
+        return RegistryShortage(name, name, sources, frozenset(holders), service_ids, self._managers)
+
+    def _lack_copy(self, holders: set[str]) -> bool:
+        return len(self._managers & holders) < COPIES and not self._takers <= holders
 
     def _suffice(self, holders: set[str]) -> bool:
         return len(holders & self._keepers) >= min(COPIES, len(self._keepers))

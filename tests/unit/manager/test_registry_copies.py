@@ -1,0 +1,141 @@
+"""Managers keep a copy of each registry's image, and no worker's word names it."""
+
+import pytest
+from swarm_api.control_pb2 import GetInfoRequest
+from swarm_api.images.registry_logins import login_secret
+from swarm_api.images_pb2 import FindImageResponse, ImageNames, ImageOnNode
+from swarm_api.node_images_pb2 import KeepImageRequest
+from swarm_api.objects_pb2 import Secret
+from swarm_api.registries_pb2 import ResolveImageRequest
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.core.cluster.image_copies import all_needs, all_shortages, receivers
+from swarm_manager.core.cluster.stored_images import holders_of
+from swarm_manager.errors import RefusedError
+from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
+
+from tests.unit.manager.test_image_copies import DOWN, DRAINED, NEW, OLD, PINNED, PLAIN, SPARE, Machines, web
+from tests.unit.worker.waiting import until
+
+GIB = 2**30
+
+
+class WithRegistry(Machines):
+    """Nodes named m... are managers with room. The registry has the image NEW for the digest OLD."""
+
+    def __init__(self, service, **images):
+        super().__init__(service, **images)
+        self.password = ""
+        self.pulls = []
+        for name in (name for name in images if name.startswith("m")):
+            machine = {"takes_registry_copies": True, "disk": {"size_bytes": 100 * GIB, "free_bytes": 50 * GIB}}
+            self.change(name, role=NODE_ROLE_MANAGER, spec={"role": NODE_ROLE_MANAGER}, description=machine)
+
+    def log_in(self, namespace, password):
+        self.store.put(Secret(id=f"login-{namespace}", spec=login_secret(namespace, "docker.io", "ann", password)))
+
+    def receivers(self):
+        view = self.store.snapshot
+        return sorted(node.id for short in all_shortages(view, all_needs(view)) for node in receivers(view, short))
+
+    async def call(self, node_id, method, requests, over=None):
+        if method == "ResolveImage":
+            self.calls.append((node_id, method))
+            self._admit(ResolveImageRequest.FromString(await anext(requests)).sources)
+            yield b""
+        elif method == "KeepImage":
+            self.calls.append((node_id, method))
+            self._keep(node_id, KeepImageRequest.FromString(await anext(requests)))
+            yield ImageOnNode().SerializeToString()
+        else:
+            async for answer in super().call(node_id, method, requests, over):
+                yield answer
+
+    def _admit(self, registry):
+        if registry.sources[-1].password != self.password:
+            raise RefusedError("unauthorized")
+
+    def _keep(self, node_id, request):
+        assert request.found.sources
+        image_id = request.found.id
+        if request.name == PINNED and request.found.trust != FindImageResponse.TRUST_FULL:
+            self._admit(request.registry)
+            self.pulls.append(node_id)
+            image_id = NEW
+        self.images[node_id][request.name] = image_id
+        self.report(node_id)
+
+
+@pytest.mark.parametrize(
+    ("change", "receives"),
+    [
+        ({}, True),
+        (DRAINED, True),
+        (DOWN, False),
+        ({"description": {"disk": {"free_bytes": 9 * GIB}}}, False),
+        ({"description": {"platform": {"architecture": "other"}}}, False),
+    ],
+)
+def test_which_manager_takes_a_copy(change, receives):
+    machines = WithRegistry(web(), m1={}, w1={PINNED: NEW}, w2={})
+    machines.change("m1", **change)
+    assert machines.receivers() == ["m1"] * receives
+
+
+def test_a_manager_that_does_not_offer_it_gets_no_copy():
+    machines = Machines(web(), m1={}, w1={PINNED: NEW})
+    machines.change("m1", description={"disk": {"free_bytes": 50 * GIB}})
+    assert not list(all_shortages(machines.store.snapshot, all_needs(machines.store.snapshot)))
+
+
+def test_a_built_image_needs_no_manager():
+    assert not WithRegistry(web(), m1={}, w1={PINNED: OLD}, w2={PINNED: OLD}).receivers()
+
+
+async def test_a_missing_copy_is_no_warning_and_goes_to_no_target():
+    machines = WithRegistry(web(), m1={}, w1={PINNED: NEW})
+    set_caller(LOCAL_ADMIN, "GetInfo")
+    info = await ControlRpcs(machines.store).GetInfo(GetInfoRequest())
+    assert not info.services_awaiting_spare and not any("spare" in warning for warning in info.warnings)
+    machines.images["m1"][PINNED] = NEW
+    machines.report("m1")
+    assert not holders_of(machines.store.snapshot, all_needs(machines.store.snapshot), {})
+
+
+async def test_two_managers_get_what_the_registry_confirms_once():
+    machines = WithRegistry(web(), m1={}, m2={}, m3={}, w1={PINNED: f"sha256:{'e' * 64}"}, w2={})
+    async with machines.led():
+        await until(lambda: not machines.receivers())
+    assert sorted(machines.images[name].get(PINNED, "") for name in ("m1", "m2", "m3")) == ["", NEW, NEW]
+    assert len(machines.pulls) == 1
+    machines.change("w1", **DOWN)
+    found = await machines.find("w2", PINNED)
+    assert (found.id, found.trust) == (NEW, FindImageResponse.TRUST_FULL)
+
+
+async def test_a_managers_image_reaches_another_manager_without_a_login():
+    machines = WithRegistry(web(), m1={PINNED: NEW}, m2={})
+    machines.password = "unknown"
+    async with machines.led():
+        await until(lambda: machines.images["m2"] == {PINNED: NEW})
+
+
+async def test_no_layers_travel_again_until_a_login_of_the_service_works():
+    machines = WithRegistry(web(), m1={}, w1={PINNED: NEW})
+    machines.password = "right"
+    machines.log_in("others", "right")
+    async with machines.led():
+        await until(lambda: machines.calls.count(("m1", "ResolveImage")) > 1)
+        assert machines.calls.count(("w1", "OfferImage")) == 1 and not machines.images["m1"]
+        machines.log_in("", "right")
+        await until(lambda: machines.images["m1"])
+
+
+async def test_an_unpinned_image_moves_no_tag():
+    machines = WithRegistry(web(""), m1={}, w1={}, w2={})
+    machines.images["w1"][PLAIN] = OLD
+    machines.change("w1", description={"images": [{"names": [PLAIN], "id": b"\xaa" * 32, "has_registry": True}]})
+    async with machines.led():
+        await until(lambda: not machines.receivers())
+    assert machines.images["m1"] == {SPARE: OLD} and not machines.images["w2"]
+    assert (await machines.rpcs.ListKeptImages(ImageNames(names=[SPARE, PINNED]))).needed == [SPARE]
