@@ -1094,6 +1094,7 @@ class TaskStatus(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     IMAGE_REFUSED_FIELD_NUMBER: _builtins.int
     PULL_FAILED_FIELD_NUMBER: _builtins.int
+    DOWNLOAD_FAILED_FIELD_NUMBER: _builtins.int
     START_FAILED_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
@@ -1120,6 +1121,8 @@ class TaskStatus(_message.Message):
     """REJECTED: no node has its image, and its registry lacks it or wants a login"""
     pull_failed: _builtins.bool
     """REJECTED: its image could not be pulled, for that or any other reason"""
+    download_failed: _builtins.bool
+    """REJECTED: its pull failed after the registry had sent layers. Since 0.7"""
     start_failed: _builtins.bool
     """FAILED: the engine could not start its program, or a post_start hook has failed"""
     @_builtins.property
@@ -1167,12 +1170,15 @@ class TaskStatus(_message.Message):
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
         image_refused: _builtins.bool | None = ...,
         pull_failed: _builtins.bool | None = ...,
+        download_failed: _builtins.bool | None = ...,
         start_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "container", b"container", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "container", b"container", "download_failed", b"download_failed", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "download_failed", b"download_failed", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__download_failed: _TypeAlias = _typing.Literal["download_failed"]  # noqa: Y015
+    _WhichOneofArgType__download_failed: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed"]  # noqa: Y015
     _WhichOneofReturnType__image_refused: _TypeAlias = _typing.Literal["image_refused"]  # noqa: Y015
     _WhichOneofArgType__image_refused: _TypeAlias = _typing.Literal["_image_refused", b"_image_refused"]  # noqa: Y015
     _WhichOneofReturnType__pull_failed: _TypeAlias = _typing.Literal["pull_failed"]  # noqa: Y015
@@ -1181,6 +1187,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015
     _WhichOneofReturnType__start_failed: _TypeAlias = _typing.Literal["start_failed"]  # noqa: Y015
     _WhichOneofArgType__start_failed: _TypeAlias = _typing.Literal["_start_failed", b"_start_failed"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__download_failed) -> _WhichOneofReturnType__download_failed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__image_refused) -> _WhichOneofReturnType__image_refused | None: ...
     @_typing.overload

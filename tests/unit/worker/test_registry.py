@@ -14,7 +14,7 @@ from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.engine import registry
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.registry import reported
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import DownloadFailedError, RefusedError
 
 
 class EchoedEngine:
@@ -92,6 +92,18 @@ def test_a_pull_that_stalls_is_given_up(line: str, monkeypatch: pytest.MonkeyPat
         with pytest.raises(RefusedError, match="example: it does not answer"):
             registry.pull(DockerApi(f"tcp://127.0.0.1:{server.server_port}"), "reg.example/web", [])
         server.shutdown()
+
+
+@pytest.mark.parametrize(("status", "has_downloaded"), [("Pulling fs layer", False), ("Download complete", True)])
+def test_a_failed_pull_says_whether_layers_had_come(status: str, has_downloaded: bool) -> None:
+    class Failing(EchoedEngine):
+        def pull(self, *_: object, **__: object) -> Iterator[dict[str, str]]:
+            yield {"id": "layer", "status": status}
+            yield {"error": "failed to register layer"}
+
+    with pytest.raises(RefusedError, match="failed to register layer") as raised:
+        registry.pull(cast("Any", Failing()), "reg.example/web", [])
+    assert isinstance(raised.value, DownloadFailedError) == has_downloaded
 
 
 def test_a_relay_leads_only_to_its_registry_and_only_meanwhile() -> None:

@@ -164,6 +164,7 @@ class StepRefused:
     error: str
     is_image_refused: bool = False
     has_pull_failed: bool = False
+    has_download_failed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

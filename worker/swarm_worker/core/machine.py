@@ -274,6 +274,7 @@ class Machine:
         state = TaskState.TASK_STATE_REJECTED if event.step is Step.PREPARE else TaskState.TASK_STATE_FAILED
         record.image_refused = event.is_image_refused
         record.pull_failed = event.has_pull_failed
+        record.download_failed = event.has_download_failed
         record.start_failed = event.step is Step.START
         record.advance(state, "refused by the engine", event.error)
         return self._plan([event.task_id])

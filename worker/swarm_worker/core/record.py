@@ -95,6 +95,7 @@ class TaskRecord:
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
     pull_failed: bool = False
+    download_failed: bool = False
     start_failed: bool = False
     disconnected: bool = False  # it has to stop because the node reached no leader (disconnect.py)
     unlisted_container_id: str = ""  # of such a task, from the previous daemon, until the engine lists its containers
@@ -214,6 +215,8 @@ class TaskRecord:
             status.image_refused = True
         if self.pull_failed:
             status.pull_failed = True
+        if self.download_failed:
+            status.download_failed = True
         if self.start_failed:
             status.start_failed = True
         if self.unlisted_container_id:

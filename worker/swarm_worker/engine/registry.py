@@ -29,6 +29,7 @@ from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_T
 from swarm_worker.engine.node_login import node_login
 from swarm_worker.tasks.runtime import (
     PROGRESS_INTERVAL_S,
+    DownloadFailedError,
     EngineError,
     ImageRefusedError,
     NotFoundError,
@@ -48,6 +49,7 @@ _RATE_LIMIT = re.compile(r"\btoomanyrequests:|too many requests|\b(http|status|c
 _SERVER_ERROR = re.compile(r"\b50[0234] (internal server error|bad gateway|service unavailable|gateway time)")
 _BUSY_PAUSES_S = (0.3, 1.0, 2.0)  # some registries allow one request a second, and a deploy asks for all its images
 _ABSENCE = re.compile(r"manifest unknown|name unknown|: not found$|no matching manifest|no such host")
+_WITH_LAYERS = ("Downloading", "Download complete", "Extracting")  # states of a pull
 
 T = TypeVar("T")
 Auth = dict[str, str]  # empty: no login
@@ -142,6 +144,7 @@ def _ask_each(
     may_use_node_login: bool,
 ) -> T:
     name, reasons, is_final, is_busy = parse_image(image), [], True, False
+    has_downloaded = False
     for source in sources or [RegistrySource(host=name.registry)]:
         with reachable(source) as host:
             auth, login_problem = auth_of(source, host) or {}, ""
@@ -158,11 +161,14 @@ def _ask_each(
                 is_final = False
             except EngineError as error:
                 reasons.append(_reason(source, words_of(error, source, host)) + login_problem)
+                has_downloaded |= isinstance(error, DownloadFailedError)
                 is_final &= _is_final(str(error).lower())
                 is_busy |= any(answer.search(str(error).lower()) for answer in (_RATE_LIMIT, _SERVER_ERROR))
     if is_busy:
         raise RegistryBusyError("; ".join(reasons))
-    raise (ImageRefusedError if is_final else RefusedError)("; ".join(reasons))
+    if is_final:
+        raise ImageRefusedError("; ".join(reasons))
+    raise (DownloadFailedError if has_downloaded else RefusedError)("; ".join(reasons))
 
 
 def _is_final(text: str) -> bool:
@@ -236,10 +242,11 @@ def reported(
 def _follow(lines: Iterable[dict[str, Any]]) -> None:
     """Read a pull or a push to its end. UnavailableError if it stalls: the containerd store then repeats its lines."""
     latest: dict[str, dict[str, Any]] = {}  # by layer
-    advanced_at = time.monotonic()
+    advanced_at, has_downloaded = time.monotonic(), False
     for line in lines:
         if failure := parse.stream_error(line):
-            raise RefusedError(failure)
+            raise (DownloadFailedError if has_downloaded else RefusedError)(failure)
+        has_downloaded |= line.get("status") in _WITH_LAYERS
         layer = line.get("id", "")
         if line != latest.get(layer) or line.get("status") == "Extracting":
             latest[layer], advanced_at = line, time.monotonic()

@@ -43,6 +43,7 @@ from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes
 from swarm_worker.tasks.resolv_conf import node_domains, resolv_conf
 from swarm_worker.tasks.runtime import (
     CreateOrder,
+    DownloadFailedError,
     EngineError,
     ImageMissingError,
     ImageRefusedError,
@@ -456,8 +457,14 @@ async def _outcome(task_id: str, step: Step, work: Awaitable[Container | DataFou
     except UnavailableError as error:
         return StepDeferred(task_id, step, str(error))
     except PullFailedError as error:
-        is_final = isinstance(error, ImageRefusedError)
-        return StepRefused(task_id, step, str(error), is_image_refused=is_final, has_pull_failed=True)
+        return StepRefused(
+            task_id,
+            step,
+            str(error),
+            is_image_refused=isinstance(error, ImageRefusedError),
+            has_pull_failed=True,
+            has_download_failed=isinstance(error, DownloadFailedError),
+        )
     except EngineError as error:
         return StepRefused(task_id, step, str(error))
     except OSError as error:

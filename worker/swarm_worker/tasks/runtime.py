@@ -75,6 +75,10 @@ class RegistryBusyError(PullFailedError):
     """A registry has answered that it cannot serve now, which says nothing about the image."""
 
 
+class DownloadFailedError(PullFailedError):
+    """A pull has failed after its registry had sent layers, so each try costs traffic and quota."""
+
+
 class ImageRefusedError(PullFailedError):
     """The image's registry has answered that it lacks the image, or wants another login; or it may not be asked."""
 

@@ -8,7 +8,7 @@ replaces, an update, or a service that depends on its own.
 from collections.abc import Container, Iterable
 
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME, name_of
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SECRET, SERVICE, TASK, VOLUME, name_of
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_BACKUP_SERIES,
     OBJECT_KIND_BACKUP_TARGET,
@@ -19,6 +19,7 @@ from swarm_api.objects_pb2 import (
     Cluster,
     Network,
     Node,
+    Secret,
     Service,
     Task,
     UpdateStatus,
@@ -48,6 +49,7 @@ from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.slot_data.hostnames import has_unrecorded_hostname
 from swarm_manager.core.orchestrate.slot_data.proven_copies import has_unrecorded_proof
+from swarm_manager.core.orchestrate.slots.failed_downloads import services_awaiting_login
 from swarm_manager.core.orchestrate.slots.rebalance import wants_moves
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.volumes.found_data import awaits_judgement
@@ -61,7 +63,7 @@ from swarm_manager.core.state.snapshot import View
 FREED = "freed"
 
 #: No change of another kind makes anything dirty.
-DIRTYING_KINDS = (BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SERVICE, TASK, VOLUME)
+DIRTYING_KINDS = (BACKUP_SERIES, BACKUP_TARGET, CLUSTER, NETWORK, NODE, SECRET, SERVICE, TASK, VOLUME)
 
 _PLANNED = frozenset({OBJECT_KIND_NODE, OBJECT_KIND_SERVICE, OBJECT_KIND_NETWORK, OBJECT_KIND_CLUSTER})
 _OF_BACKUPS = frozenset({OBJECT_KIND_BACKUP_SERIES, OBJECT_KIND_BACKUP_TARGET})
@@ -97,6 +99,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.update(service.id for service in services_with(view, folder))
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
+        if isinstance(secret := event.new or event.old, Secret):
+            dirty |= services_awaiting_login(view, secret)
         if isinstance(event.old, Task):
             dirty.add(event.old.service_id)
             if is_live(event.old) and not (isinstance(event.new, Task) and is_live(event.new)):

@@ -31,7 +31,13 @@ from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.overview.failed_releases import blame_releases
 from swarm_manager.core.overview.follows import blame_failed_commits
 from swarm_manager.core.overview.lost_nodes import dependents, waiting_for_space, waiting_services
-from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_MISSING_TASKS, OF_SITES, OF_TASKS
+from swarm_manager.core.overview.problem_kinds import (
+    OF_CRASHES,
+    OF_MISSING_TASKS,
+    OF_SITES,
+    OF_TASKS,
+    is_rejected_replacement,
+)
 from swarm_manager.core.overview.problems import Finding, blame, worst_first
 from swarm_manager.core.overview.visitors import take_over_names, write_down_names, write_serving_sites
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_serving
@@ -111,6 +117,8 @@ class _Outages:
         down = stranded | set(filter(self._is_seen_to_fail, needy))
 
         def follows(problem: Problem) -> bool:
+            if is_rejected_replacement(problem):
+                return False
             if problem.kind in OF_MISSING_TASKS:
                 is_down_without_reason = problem.kind == "replicas_missing" and problem.service_id in down
                 return problem.service_id in waiting or is_down_without_reason

@@ -6,6 +6,8 @@ from typing import TypeVar
 from swarm_api.alert_state_pb2 import Alert
 from swarm_api.overview_pb2 import SEVERITY_ERROR, Problem
 
+from swarm_manager.core.overview.problem_kinds import is_rejected_replacement
+
 T = TypeVar("T")
 
 #: The kinds of errors with which something does not run or answer now. Others, such as a failed backup, are risks.
@@ -34,6 +36,7 @@ def _urgency(problem: Problem | Alert) -> list[bool]:
     marks = (
         problem.kind == "quorum_lost",
         is_error,
+        isinstance(problem, Problem) and is_rejected_replacement(problem),
         problem.kind == "node_down" and bool(problem.down_services),
         problem.kind in _OF_MACHINES,
         problem.kind in _OF_SERVICES or bool(problem.down_services),

@@ -96,6 +96,8 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
         since=first.attempts[-1].status.timestamp if first.attempts else first.task.meta.created_at,
         log_task_id=_with_log(view, first.attempts),
     )
+    if first.attempts and first.attempts[0].replaces == first.task.id:
+        problem.node_id = first.task.node_id  # the lost one, from which no other node takes the task over
     if first.cause is Cause.TASK_UNREADY:
         task = first.task
         problem.since.CopyFrom(task.proof.overdue_at if is_overdue(task) else task.status.readiness_changed_at)

@@ -6,6 +6,7 @@ container waits, starts, runs or has just ended, until a task has outlived its p
 
 from collections.abc import Callable
 from enum import Enum
+from functools import cached_property
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import ServiceProgress
@@ -22,11 +23,12 @@ from swarm_api.overview_pb2 import (
 )
 from swarm_api.spec.modes import is_job
 from swarm_api.states import has_ended, is_failure, is_wanted, message_of, problem_of, state_name
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_RUNNING
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
 from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
+from swarm_manager.core.orchestrate.slots.outages import rejected_stand_ins
 from swarm_manager.core.orchestrate.slots.probation import CRASH_LOOP_NS, STABLE_AFTER_CRASH_NS, probation_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.volumes.volume_moves import awaits_move
@@ -88,6 +90,11 @@ class TaskJudge:
         #: When time alone changes those rows.
         self.due_ns: list[int] = []
 
+    @cached_property
+    def _has_rejections(self) -> bool:
+        tasks = self._view.tasks_of_service(self._service.id).values()
+        return any(task.status.state == TASK_STATE_REJECTED for task in tasks)
+
     def is_shown(self, task: Task) -> bool:
         """Say whether the task is wanted, or is known to have a container still."""
         if is_live(task):
@@ -96,6 +103,8 @@ class TaskJudge:
 
     def may_have_trouble(self, task: Task) -> bool:
         """Say whether the task's row can add to `troubles` or `due_ns`."""
+        if self._view.node_is_gone(task.node_id) and self._has_rejections:
+            return True
         return bool(task.replaces or task.status.err or task.status.unready) or is_overdue(task) or not is_live(task)
 
     def row(self, task: Task) -> TaskRow:
@@ -114,6 +123,11 @@ class TaskJudge:
         if not is_wanted(task):
             return Judgement(severity=SEVERITY_BUSY, state="stopping")
         if self._is_away(task):
+            if self._has_rejections and (rejected := rejected_stand_ins(self._view, task)):
+                refusing = self._view.name_of_node(rejected[0].node_id)
+                reason = f"Its replacement was rejected on {refusing}. {_how_it_ended(rejected[0])}"
+                self.troubles.append(Trouble(Cause.TASK_FAILING, task, reason, rejected))
+                return Judgement(severity=SEVERITY_ERROR, state=Cause.TASK_FAILING.value, reason=reason)
             reason = f"Its node {self._view.name_of_node(task.node_id)} is not connected."
             return Judgement(severity=SEVERITY_WARNING, state="unknown", reason=reason)
         attempts = self._attempts(task)

@@ -25,6 +25,7 @@ from swarm_manager.core.data.silent_engines import is_beyond_control, is_lost_wi
 from swarm_manager.core.orchestrate.readiness.proofs import MOMENT_NS
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.failed_downloads import must_wait_to_retry
 from swarm_manager.core.orchestrate.slots.outages import add_stand_in, may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
@@ -151,7 +152,7 @@ def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:
     if last.status.state in _ENDED_BY_ITSELF:
         is_outdated = reconciler.differs_from_newest(slot)
         not_before_ns = restart_decision(slot, last, reconciler.restart, is_outdated).not_before_ns
-        if _ended_before_it_started(last) and reconciler.must_wait(not_before_ns):
+        if _ended_before_it_started(last) and must_wait_to_retry(reconciler, slot, not_before_ns):
             return
     reconciler.create(slot, replaces=last, start_after_ns=not_before_ns)
 
@@ -299,7 +300,11 @@ def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test)
         reconciler.set_desired(slot, ended.pop(), TASK_STATE_SHUTDOWN)
     last = ended[-1]
     decision = restart_decision(slot, last, reconciler.restart_of(last), is_outdated)
-    if decision.replace and _ended_before_it_started(last) and reconciler.must_wait(decision.not_before_ns):
+    if (
+        decision.replace
+        and _ended_before_it_started(last)
+        and must_wait_to_retry(reconciler, slot, decision.not_before_ns)
+    ):
         return
     for task in ended if decision.replace else ended[:-1]:
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
@@ -353,7 +358,7 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
     if order == UpdateConfig.ORDER_STOP_FIRST and eviction_blocked(reconciler.txn, newest):
         return
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
-    if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
+    if not_before_ns is not None and not must_wait_to_retry(reconciler, slot, not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
         is_pinned = is_pinned_to(reconciler.txn, reconciler.service, newest.node_id)
         is_tied = is_pinned and _is_evicted(reconciler.txn, rules, newest)

@@ -14,16 +14,24 @@ Theory of operation
 """
 
 from collections.abc import Iterable
+from itertools import takewhile
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_left, is_rebooting, is_standalone, is_wanted
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    TASK_STATE_REJECTED,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+    RestartPolicy,
+)
 
 from swarm_manager.core.data.overlap import takes_over_data
 from swarm_manager.core.data.silent_engines import is_beyond_control, serves_without_engine
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.failed_downloads import must_wait_to_retry
 from swarm_manager.core.orchestrate.slots.reap import orphaned_at_ns
-from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, Test
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, Test, created_ns
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
@@ -56,7 +64,7 @@ def add_stand_in(reconciler: ServiceReconciler, slot: Slot, lost: Task, is_outda
     """Create a stand-in for the lost task. After one that failed, the restart delay comes first."""
     has_tried = any(task.replaces == lost.id and task.stands_in for task in slot.tasks.values())
     not_before_ns = earliest_start_ns(slot, reconciler.restart_of(lost), is_outdated) if has_tried else 0
-    if not reconciler.must_wait(not_before_ns or 0):
+    if not must_wait_to_retry(reconciler, slot, not_before_ns or 0):
         reconciler.create(slot, replaces=lost).stands_in = True
 
 
@@ -100,6 +108,14 @@ def is_needless(view: View, task: Task) -> bool:
     """Say whether the task stands in for one whose node has come back."""
     old = view.tasks.get(task.replaces) if task.stands_in else None
     return old is not None and is_wanted(old) and not (is_live(old) and is_beyond_control(view, old))
+
+
+def rejected_stand_ins(view: View, lost: Task) -> tuple[Task, ...]:
+    """Return the task's stand-ins that nodes have rejected, the latest first; none if a later one has started."""
+    tasks = view.tasks_of_service(lost.service_id).values()
+    tried = (task for task in tasks if task.stands_in and task.replaces == lost.id)
+    decided = sorted((task for task in tried if task.status.state >= TASK_STATE_STARTING), key=created_ns, reverse=True)
+    return tuple(takewhile(lambda task: task.status.state == TASK_STATE_REJECTED, decided))
 
 
 def give_up_replaced(txn: PlanningTransaction, assigned: Iterable[Task]) -> None:

@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, UpdateConfig
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.data.overlap import prevents_start_first, written_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.failed_downloads import must_wait_to_retry
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replace
 from swarm_manager.core.orchestrate.slots.reconciler import Slot, created_ns
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns
@@ -131,7 +132,7 @@ class Replacements:
         not_before_ns = earliest_start_ns(
             slot, service.spec.task.restart, lambda ended: is_superseded(ended) or created_ns(ended) < resumed_ns
         )
-        if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
+        if not_before_ns is None or must_wait_to_retry(self._reconciler, slot, not_before_ns):
             return False
         if self._is_budget_spent and self._reconciler.txn.is_ready(task):  # each question reads all slots
             return False

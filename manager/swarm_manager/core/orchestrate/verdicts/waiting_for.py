@@ -19,6 +19,7 @@ from swarm_manager.core.orchestrate.dependencies.update_blockers import update_b
 from swarm_manager.core.orchestrate.readiness.proofs import missing_proof
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
 from swarm_manager.core.orchestrate.slots.budget import way_past
+from swarm_manager.core.orchestrate.slots.outages import rejected_stand_ins
 from swarm_manager.core.orchestrate.slots.probation import probation_ns
 from swarm_manager.core.orchestrate.slots.reconciler import (
     is_end_awaited,
@@ -78,6 +79,9 @@ def _first_idle(view: View, wanted: Sequence[Task]) -> str:
     if unready:
         return f"{task_label(view, task)} is {task.status.err}"
     if task.status.state == TASK_STATE_RUNNING and (node := view.nodes.get(task.node_id)) is not None:
+        if rejected := rejected_stand_ins(view, task):
+            refusing = view.name_of_node(rejected[0].node_id)
+            return f"the replacement of {task_label(view, task)} was rejected on {refusing}: {rejected[0].status.err}"
         why = "down" if node.status.state == NODE_STATE_DOWN else "not back since the cluster was restored"
         return f"{task_label(view, task)} waits for its node {node_name(node)}, which is {why}"
     if not task.status.err and (problem := _failure_before(view, task)):
