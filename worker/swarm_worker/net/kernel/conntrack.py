@@ -4,18 +4,21 @@ nftables picks an endpoint once for each connection, and conntrack remembers it.
 drains.  Once it is gone its clients would hang, so their entries are deleted: the next packet is routed again, and
 refused at once if no endpoint is left.  A TCP client that waits for an answer sends none by itself: see tickle.py.
 
-The table is read once for any number of endpoints.  The program `conntrack` reads it again for each, which holds up the
-next change for seconds on a busy node.  Everything raises KernelError.
+The kernel can pick out the entries of one endpoint, but walks its whole table for each.  So for many endpoints, and
+where its filter does not work, all entries are read once.  Everything raises KernelError.
 """
 
 import contextlib
 import errno
 import re
 import socket
+import sys
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cache
 from ipaddress import ip_address, ip_network
 from itertools import islice
+from pathlib import Path
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family
@@ -34,8 +37,13 @@ _TCP, _TCP_STATE, _ESTABLISHED = 1, 1, b"\3"  # in its protocol info
 _ANY_SEQUENCE_NUMBER = {4: b"\x08\x08", 5: b"\x08\x08"}  # IP_CT_TCP_FLAG_BE_LIBERAL and its mask, in both directions
 _NAT_ADDRESS, _NAT_PORTS, _NAT_PORT = {IPV4: 1, IPV6: 4}, 3, 1
 _ASSURED, _SOURCE_NAT, _DESTINATION_NAT = 1 << 2, 1 << 4, 1 << 5  # in its status
+_FILTER, _REPLY_FLAGS, _BY_SOURCE = 25, 2, 1 << 0  # of a request for entries
 
 _ENTRY_TIMEOUT_S = 5
+_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+# A walk with a filter visits all buckets, even empty ones, and spends about an eighth as much on an entry.
+_ENTRIES_WORTH_A_WALK, _MAX_WALKS = 15_000, 4
+_TRIAL_ADDRESSES = {IPV4: ("192.0.2.1", "192.0.2.2"), IPV6: ("2001:db8::1", "2001:db8::2")}  # no packet goes there
 
 _Connection = dict[int, bytes]
 
@@ -50,7 +58,9 @@ def cut(family: Family, gateways: Mapping[str, str]) -> None:
         return
     tickles, entries, temporary = [], [], []
     uses = Counter[End]()
-    for connection in filter(_is_established, _delete(family, packed, lambda one: _endpoint(one) in packed)):
+    stale = [connection for connection in _candidates(family, packed) if _endpoint(connection) in packed]
+    _delete(family, stale)
+    for connection in filter(_is_established, stale):
         client, server = _ends(family, connection[_ORIGINAL])
         if server.address in packed:  # the entry leads the client's answer to this node
             uses[client] += 1  # it may use one port for several endpoints, and any of ours resets it
@@ -83,7 +93,7 @@ def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collecti
         is_translated = int.from_bytes(connection[_STATUS]) & (_SOURCE_NAT | _DESTINATION_NAT)
         return not is_translated and _endpoint(connection) not in served
 
-    _delete(family, wanted, is_stale)
+    _delete(family, filter(is_stale, _containing(family, wanted)))
 
 
 def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> set[str]:
@@ -112,15 +122,58 @@ def connections(ports: Collection[int], limit: int) -> set[Connection]:
     return found
 
 
-def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connection], bool]) -> list[_Connection]:
-    """Return what was deleted. Each stale entry contains one of `hints`: the others, nearly all, are not decoded."""
+def _candidates(family: Family, endpoints: Collection[bytes]) -> list[_Connection]:
+    """Return the connections that these addresses answer, and perhaps others."""
+    with contextlib.suppress(OSError):  # the kernel may refuse the filter
+        walks = min(1 + int(_COUNT.read_text()) // _ENTRIES_WORTH_A_WALK, _MAX_WALKS)
+        if len(endpoints) <= walks and _filter_works(family):
+            return [connection for endpoint in endpoints for connection in _answered_by(family, endpoint)]
+    return _containing(family, endpoints)
+
+
+def _containing(family: Family, hints: Iterable[bytes]) -> list[_Connection]:
+    """Return the connections whose entries contain one of `hints`. The others, nearly all, are not decoded."""
     has_hint = re.compile(b"|".join(map(re.escape, hints))).search
     with _table() as table:
-        connections = (attributes(one, _HEADER_BYTES) for one in filter(has_hint, table.dump(_GET, _header(family))))
-        stale = list(filter(is_stale, connections))
-        keys = [_header(family) + _key(connection) for connection in stale]
+        return [attributes(entry, _HEADER_BYTES) for entry in filter(has_hint, table.dump(_GET, _header(family)))]
+
+
+def _answered_by(family: Family, endpoint: bytes, limit: int | None = None) -> list[_Connection]:
+    """Return what the kernel's filter finds for an address that answers. Raises OSError."""
+    reply = attribute(NESTED | _ADDRESSES, attribute(_SOURCE[family], endpoint))
+    flags = attribute(_REPLY_FLAGS, _BY_SOURCE.to_bytes(4, sys.byteorder))
+    request = _header(family) + _encoded({NESTED | _REPLY: reply, NESTED | _FILTER: flags})
+    with RawNetlink(NETLINK_NETFILTER) as table:
+        return [attributes(entry, _HEADER_BYTES) for entry in islice(table.dump(_GET, request), limit)]
+
+
+@cache
+def _filter_works(family: Family) -> bool:
+    """Try the filter on two entries of our own. Raises OSError.
+
+    Linux before 5.8 ignores it.  For an IPv6 address, many later versions return all entries except the wanted ones.
+    """
+    first, second = (End(ip_address(address).packed, (9).to_bytes(2)) for address in _TRIAL_ADDRESSES[family])
+    entries, keys = [], []
+    for server in (first, second):
+        client = End(server.address, (10).to_bytes(2))
+        key = _header(family) + attribute(NESTED | _REPLY, _direction(family, server, client))
+        rest = {NESTED | _ORIGINAL: _direction(family, client, server), _TIMEOUT: _ENTRY_TIMEOUT_S.to_bytes(4)}
+        keys.append(key)
+        entries.append(key + _encoded(rest))
+    with RawNetlink(NETLINK_NETFILTER) as table:
+        table.change(_NEW, entries, flags=CREATE, ignore=[errno.EEXIST])
+        try:
+            found = _answered_by(family, first.address, limit=2)
+        finally:
+            table.change(_DELETE, keys)  # this fails if they have expired, and the trial then shows nothing
+    return list(map(_endpoint, found)) == [first.address]
+
+
+def _delete(family: Family, connections: Iterable[_Connection]) -> None:
+    keys = [_header(family) + _key(connection) for connection in connections]
+    with _table() as table:
         table.change(_DELETE, keys, ignore=[errno.ENOENT])  # some have expired since
-    return stale
 
 
 def _is_established(connection: _Connection) -> bool:
