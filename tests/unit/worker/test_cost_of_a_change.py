@@ -76,7 +76,7 @@ def test_a_new_endpoint_changes_one_chain_and_three_entries(count: int) -> None:
     items = routed_services(count)
     before = network_plan(items, ME)
     after = network_plan([*items, NEW_ENDPOINT], ME, before=before)
-    old, new = (OverlaySpec.of(plan.networks["ingress"], plan, Underlay("", 0, 1500)) for plan in (before, after))
+    old, new = (OverlaySpec.of(plan.networks["ingress"], Underlay("", 0, 1500)) for plan in (before, after))
     assert len(old.entries ^ new.entries) == 3
     assert len(virtual_ips(after).change(virtual_ips(before)).splitlines()) == 2
 

@@ -16,6 +16,8 @@ from swarm_api.routing_pb2 import RouteAssignment
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
 
+from swarm_worker.core.grouped_assignments import GroupedAssignments
+
 _IN_MEMORY_ONLY = ("secret", "config", "registry", "certificate", "log_drain")
 
 
@@ -51,6 +53,8 @@ class AssignmentSet:
         self.busy_tasks: frozenset[str] = frozenset()  # they have left the proxy, but still have requests from it
         self.stored = Position()  # up to which the next daemon would know them
         self._must_store = Position()  # the last message that may have taken an endpoint out of load balancing
+        self._grouped = GroupedAssignments()
+        self._changed_keys: set[str] = set()  # since `_grouped` was made
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Apply a message of a session. Nothing changes unless the verdict is APPLIED."""
@@ -79,13 +83,27 @@ class AssignmentSet:
         self.term = max(self.term, saved.term)
         self._merge(saved)
 
+    def grouped(self) -> GroupedAssignments:
+        """Return the current set. It is the same object until the set changes."""
+        if self._changed_keys:
+            added = [(key, self.items[key]) for key in sorted(self._changed_keys) if key in self.items]
+            self._grouped = self._grouped.changed(self._changed_keys, added)
+            self._changed_keys = set()
+        return self._grouped
+
     def saved(self) -> SessionMessage:
         """What to keep over a restart: everything except secrets, configs, logins and keys, which stay in memory."""
+        message = self.saved_without_members()
+        message.MergeFromString(self.grouped().encoded_members())
+        return message
+
+    def saved_without_members(self) -> SessionMessage:
+        """Return `saved` without the members of networks, which need not be decoded to be written."""
         message = SessionMessage(term=self.term, full=True)
-        kept = (item for item in self.items.values() if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
+        kept = (item for item in self.grouped().others if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
         message.set.extend(kept)
         for item in message.set:
-            if not item.HasField("route"):  # most items of a large cluster are endpoints
+            if not item.HasField("route"):
                 continue
             if item.route.route.request_headers:  # the web page's route has the proxies' proof there
                 item.route.route.ClearField("request_headers")
@@ -139,12 +157,14 @@ class AssignmentSet:
             return
         resumed = set(message.resumed)
         if message.full and not (resumed and resumed == self.digests.keys()):
+            self._changed_keys.update(self.items)
             self.items = {key: item for key, item in self.items.items() if _part_of(item, self.digests) in resumed}
         self.digests = dict(message.digests)
         for key in message.removed:
             self.items.pop(key, None)
-        for item in message.set:
-            self.items[item.key] = item
+        added = {item.key: item for item in message.set}
+        self.items.update(added)
+        self._changed_keys.update(message.removed, added)
         self.generation += 1
 
 

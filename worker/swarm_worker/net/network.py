@@ -301,7 +301,7 @@ class NodeNetwork:
                 steps.note(tunnels_error, network.network_id)
                 continue
             carrier = underlay.tunnel(tunnel_address(network.gateway)) if network.encrypted else underlay
-            spec = OverlaySpec.of(network, plan, carrier)
+            spec = OverlaySpec.of(network, carrier)
             bridged = steps.run(self._ensure_bridge, network, spec.mtu, network_id=network.network_id)
             if not bridged and not exists(spec.bridge):
                 continue  # while the engine is down, a bridge that exists is connected all the same

@@ -37,7 +37,7 @@ from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.neighbours import Entry, Kind
 from swarm_worker.net.kernel.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.kernel.sysctl import DEVICES, merge_tunnelled_segments
-from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
+from swarm_worker.net.plan import NetworkView, kept_with_view, mac_of
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
@@ -67,7 +67,8 @@ class OverlaySpec:
     ipv6: Mapping[str, str] = field(default_factory=dict)  # the counterparts of the addresses in `peers` and `routed`
 
     @staticmethod
-    def of(network: NetworkView, plan: NetworkPlan, underlay: "Underlay") -> "OverlaySpec":
+    @kept_with_view
+    def of(network: NetworkView, underlay: "Underlay") -> "OverlaySpec":
         """The kernel's part of a network's plan."""
         peers, routed, virtual_ips = network.peers, network.plain_containers(), network.virtual_ips()
         path = replace(underlay, mtu=network.path_mtu or underlay.mtu)
@@ -83,7 +84,7 @@ class OverlaySpec:
             mtu=min(network.mtu or default_mtu, underlay.overlay_mtu),
             device_mtu=min(network.mtu or underlay.device_mtu, underlay.device_mtu),
             virtual_ips=virtual_ips.union(filter(None, map(network.ipv6, virtual_ips))),
-            local=frozenset(e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving),
+            local=frozenset(e.address for e in network.endpoints if e.node_id == network.node_id and e.serving),
             peers=peers,
             routed=routed,
             ipv6={address: network.ipv6(address) for address in (*peers, *routed)} if network.ipv6_subnet else {},

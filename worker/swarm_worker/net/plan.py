@@ -7,18 +7,24 @@ of assignments give equal plans in whatever order they come.
 import contextlib
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, wraps
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
-from operator import is_
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeVar, cast
 
 from swarm_api import naming
 from swarm_api.addresses import mac_of as mac_of
 from swarm_api.addresses import split_address
 from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
-from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
+from swarm_api.dispatcher_pb2 import (
+    Assignment,
+    EndpointAssignment,
+    GatewayAssignment,
+    NetworkAssignment,
+    PortAssignment,
+    ServiceAssignment,
+)
 from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import PlainContainer, Task
 from swarm_api.routing._auth_address import parse_auth_address
@@ -26,10 +32,29 @@ from swarm_api.spec.networks import HOST_NETWORK
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
+from swarm_worker.core.grouped_assignments import GroupedAssignments, Members, decoded, grouped
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 
 PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 _LABEL = re.compile("[A-Za-z0-9_-]{1,63}")
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def kept_with_view(function: _Function) -> _Function:
+    """Keep the last result of a pure function with the NetworkView that is its first argument.
+
+    A change seldom concerns all networks, and the others keep their views.  Callers must not change the result.
+    """
+
+    @wraps(function)
+    def cached(network: "NetworkView", *arguments: object) -> object:
+        known = network.results.get(function)
+        if known is None or known[0] != arguments:
+            known = network.results[function] = arguments, function(network, *arguments)
+        return known[1]
+
+    return cast("_Function", cached)
 
 
 class EndpointView(NamedTuple):
@@ -107,6 +132,27 @@ class TaskView:
     macvlans: tuple[str, ...] = ()  # the ids of those that it is in
 
 
+class _Gateway(NamedTuple):
+    view: GatewayView
+    plain_names: tuple[tuple[str, tuple[str, ...]], ...]  # as in `NetworkView`
+
+
+class _Refusal(NamedTuple):
+    sentence: str
+
+
+_Member = EndpointView | ServiceView | _Gateway | _Refusal
+
+
+class _Source(NamedTuple):
+    """All that a NetworkView is made from, in a form that cannot change."""
+
+    node_id: str
+    underlay: Family
+    network: bytes
+    members: Members
+
+
 @dataclass(frozen=True)
 class NetworkView:
     """The wanted state of one overlay network on this node."""
@@ -132,8 +178,11 @@ class NetworkView:
     plain_names: tuple[tuple[str, tuple[str, ...]], ...] = ()  # (address, names) of plain containers on all nodes
     path_mtu: int = 0  # the largest packet between its nodes; 0: not known
     refused: tuple[str, ...] = ()  # a sentence for each of its assignments that is invalid
-    source: tuple[bytes, ...] = field(default=(), compare=False, repr=False)  # its assignments, encoded
+    source: _Source | None = field(default=None, compare=False, repr=False)
+    parsed: Mapping[bytes, _Member] = field(default_factory=dict, compare=False, repr=False)  # its source's members
     fixed_ipv6: Mapping[str, str] = field(default_factory=dict, hash=False)  # by IPv4 address
+    # For `kept_with_view`. A copy by `replace` begins without them.
+    results: dict[object, tuple[object, object]] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     @property
     def bridge(self) -> str:
@@ -149,6 +198,7 @@ class NetworkView:
             return self.fixed_ipv6[address]
         return _ipv6(self.subnet, self.ipv6_subnet, address) if self.ipv6_subnet else ""
 
+    @kept_with_view
     def in_ipv6(self) -> "NetworkView":
         """The network's gateways, endpoints and services with their IPv6 addresses."""
         return replace(
@@ -169,7 +219,7 @@ class NetworkView:
         That is the underlay address of its node, or the node's tunnel address where the network is encrypted.  An
         address that moves between nodes is assigned twice for a moment: the serving endpoint wins.
         """
-        tunnels = {gateway.node_id: tunnel_address(gateway.address) for gateway in self.gateways}
+        tunnels = {gateway.node_id: tunnel_address(gateway.address) for gateway in self.gateways if self.encrypted}
 
         def way_to(peer: GatewayView | EndpointView) -> str:
             return tunnels.get(peer.node_id, "") if self.encrypted else peer.node_address
@@ -215,6 +265,7 @@ class NetworkView:
         """Their addresses."""
         return tuple(endpoint.address for endpoint in self.serving_endpoints(service_id))
 
+    @kept_with_view
     def virtual_ips(self) -> frozenset[str]:
         return frozenset(service.virtual_ip for service in self.services if service.virtual_ip)
 
@@ -242,7 +293,7 @@ class NetworkPlan:
     macvlans: tuple[MacvlanView, ...] = ()
     family: Family = IPV4  # of the addresses in `networks` and `ports`
     proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
-    source: tuple[Assignment, ...] = field(default=(), compare=False, repr=False)  # its assignments
+    source: GroupedAssignments | None = field(default=None, compare=False, repr=False)
 
     @property
     def network_ids(self) -> frozenset[str]:
@@ -288,25 +339,23 @@ def make_plan(
     Networks whose assignments are the same as in the node's plan `before` are taken from it, with all that was derived
     from them.
     """
-    source = tuple(assignments)
-    if before and len(before.source) == len(source) and all(map(is_, before.source, source)):
+    source = grouped(assignments)
+    if before and before.source is source:
         return before
     items: dict[str | None, list[Assignment]] = defaultdict(list)
-    parts: dict[str, list[Assignment]] = defaultdict(list)  # by network id
-    for assignment in source:
-        kind = assignment.WhichOneof("item")
-        if kind in ("gateway", "endpoint", "service"):
-            parts[getattr(assignment, kind).network_id].append(assignment)
-        else:
-            items[kind].append(assignment)
+    for assignment in source.others:
+        items[assignment.WhichOneof("item")].append(assignment)
     earlier = before.networks if before else {}
     networks: dict[str, NetworkView] = {}
     refused: list[str] = []
     for assignment in sorted(items["network"], key=lambda item: item.network.network_id):
         if not assignment.network.macvlan:
             key = assignment.network.network_id
+            encoded = assignment.network.SerializeToString(deterministic=True)
             try:
-                networks[key] = _view(assignment, parts[key], node_id, underlay, earlier.get(key))
+                networks[key] = _view(
+                    _Source(node_id, underlay, encoded, source.members.get(key, {})), earlier.get(key)
+                )
                 refused += networks[key].refused
             except ValueError as error:
                 refused.append(_refusal(assignment, error))
@@ -329,7 +378,7 @@ def make_plan(
     tasks = tuple(sorted(_task(networks, macvlans, item.task) for item in items["task"] if item.task.networks))
     targets = None
     if items["proxy"]:
-        on_hosts = _host_targets(parts[HOST_NETWORK], items["route"])
+        on_hosts = _host_targets(decoded(source.members.get(HOST_NETWORK, {}).values()), items["route"])
         targets = frozenset([*_proxy_targets(networks, items["route"]), *on_hosts])
     return NetworkPlan(
         node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans, proxy_targets=targets, source=source
@@ -354,100 +403,91 @@ def reserved_range(subnet: str) -> str:
     return f"{network.network_address}/{ENGINE_SLICE_PREFIX_LENGTH}"
 
 
-def _view(
-    network: Assignment, parts: Sequence[Assignment], node_id: str, underlay: Family, before: NetworkView | None
-) -> NetworkView:
+def _view(source: _Source, before: NetworkView | None) -> NetworkView:
     """A network with its gateways, endpoints and services. Raises ValueError if the network itself is invalid."""
-    source = tuple(map(Assignment.SerializeToString, (network, *parts)))
     if before and before.source == source:
         return before
-    builder = _NetworkBuilder(network.network)
-    for part in parts:
-        try:
-            builder.add(part, underlay)
-        except ValueError as error:
-            builder.refused.append(_refusal(part, error))
-    return builder.view(node_id, source)
+    network = NetworkAssignment.FromString(source.network)
+    reserved_range(network.subnet)  # raises ValueError for a subnet that is too small for a bridge
+    subnet, gateway = str(IPv4Network(network.subnet)), _address(network.gateway)
+    ipv6_subnet = str(IPv6Network(network.ipv6_subnet)) if network.ipv6_subnet else ""
+    if ipv6_subnet:
+        DualStack(subnet, ipv6_subnet)  # raises ValueError for subnets that do not go together
+    known: Mapping[bytes, _Member] = {}
+    if before and before.source and (before.subnet, before.source.underlay) == (subnet, source.underlay):
+        known = before.parsed
+    parsed = {
+        encoded: known.get(encoded) or _member(encoded, subnet, source.underlay) for encoded in source.members.values()
+    }
+    by_type: dict[type, list[Any]] = defaultdict(list)
+    for member in parsed.values():
+        by_type[type(member)].append(member)
+    gateways: list[_Gateway] = sorted(by_type[_Gateway], key=lambda member: (member.view.node_id, member))
+    plain_names = dict(_plain_names(network.plain_containers, network.attachable_range))
+    for member in gateways:
+        plain_names.update(member.plain_names)
+    return NetworkView(
+        node_id=source.node_id,
+        network_id=network.network_id,
+        name=network.name,
+        vni=network.vni,
+        vxlan_port=network.vxlan_port,
+        subnet=subnet,
+        ipv6_subnet=ipv6_subnet,
+        gateway=gateway,
+        internal=network.internal,
+        ingress=network.ingress,
+        mtu=int(network.driver_opts[naming.MTU_OPTION]) if naming.MTU_OPTION in network.driver_opts else None,
+        plain_names=tuple(sorted(plain_names.items())),
+        path_mtu=network.path_mtu,
+        encrypted=network.encrypted,
+        overlay_key=network.overlay_key,
+        gateways=tuple(member.view for member in gateways if member.view.address != gateway),
+        endpoints=tuple(sorted(by_type[EndpointView])),
+        services=tuple(sorted(by_type[ServiceView])),
+        attachable=network.attachable,
+        attachable_range=_range_in(subnet, network.attachable_range),
+        refused=tuple(sorted(refusal.sentence for refusal in by_type[_Refusal])),
+        source=source,
+        parsed=parsed,
+        fixed_ipv6={_address(ipv4): str(IPv6Address(ipv6)) for ipv4, ipv6 in sorted(network.fixed_ipv6.items())},
+    )
 
 
 def _refusal(assignment: Assignment, error: ValueError) -> str:
     return f"The assignment {assignment.key} is invalid: {error}."
 
 
-class _NetworkBuilder:
-    """Collects what belongs to one network."""
+def _member(encoded: bytes, subnet: str, underlay: Family) -> _Member:
+    (assignment,) = decoded([encoded])
+    try:
+        if assignment.HasField("endpoint"):
+            return _endpoint(assignment.endpoint, underlay)
+        if assignment.HasField("gateway"):
+            return _gateway(assignment.gateway, subnet, underlay)
+        return _service(assignment.service)
+    except ValueError as error:
+        return _Refusal(_refusal(assignment, error))
 
-    def __init__(self, network: NetworkAssignment) -> None:
-        reserved_range(network.subnet)  # raises ValueError for a subnet that is too small for a bridge
-        self.network = network
-        self.subnet = str(IPv4Network(network.subnet))
-        self.gateway = _address(network.gateway)
-        self.ipv6_subnet = str(IPv6Network(network.ipv6_subnet)) if network.ipv6_subnet else ""
-        if self.ipv6_subnet:
-            DualStack(self.subnet, self.ipv6_subnet)  # raises ValueError for subnets that do not go together
-        self.mtu = int(network.driver_opts[naming.MTU_OPTION]) if naming.MTU_OPTION in network.driver_opts else None
-        self.gateways: list[GatewayView] = []
-        self.endpoints: list[EndpointView] = []
-        self.services: list[ServiceView] = []
-        self.plain_names = dict(_plain_names(network.plain_containers, network.attachable_range))
-        self.refused: list[str] = []
 
-    def add(self, assignment: Assignment, underlay: Family) -> None:
-        """Add a gateway, an endpoint or a service. Raises ValueError for an invalid one."""
-        match assignment.WhichOneof("item"):
-            case "gateway":
-                gateway = assignment.gateway
-                address, node_address = _address(gateway.address), _node_address(gateway.node_address, underlay)
-                part = _range_in(self.subnet, gateway.attachable_range)
-                self.gateways.append(GatewayView(gateway.node_id, address, node_address, gateway.overlay_key, part))
-                self.plain_names.update(_plain_names(gateway.plain_containers, part))
-            case "endpoint":
-                self.endpoints.append(_endpoint(assignment.endpoint, underlay))
-            case "service":
-                service = assignment.service
-                ports = tuple(sorted((one.name, PROTOCOLS[one.protocol], one.target_port) for one in service.ports))
-                aliases = tuple(sorted(set(service.aliases)))
-                virtual_ip = _address(service.virtual_ip) if service.virtual_ip else ""
-                affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
-                view = ServiceView(
-                    service.service_id,
-                    service.name,
-                    aliases,
-                    virtual_ip,
-                    service.stack,
-                    affinity,
-                    ports,
-                    service.leaving,
-                )
-                self.services.append(view)
+def _gateway(item: GatewayAssignment, subnet: str, underlay: Family) -> _Gateway:
+    address, node_address = _address(item.address), _node_address(item.node_address, underlay)
+    part = _range_in(subnet, item.attachable_range)
+    view = GatewayView(item.node_id, address, node_address, item.overlay_key, part)
+    return _Gateway(view, tuple(_plain_names(item.plain_containers, part)))
 
-    def view(self, node_id: str, source: tuple[bytes, ...]) -> NetworkView:
-        network = self.network
-        return NetworkView(
-            node_id=node_id,
-            network_id=network.network_id,
-            name=network.name,
-            vni=network.vni,
-            vxlan_port=network.vxlan_port,
-            subnet=self.subnet,
-            ipv6_subnet=self.ipv6_subnet,
-            gateway=self.gateway,
-            internal=network.internal,
-            ingress=network.ingress,
-            mtu=self.mtu,
-            plain_names=tuple(sorted(self.plain_names.items())),
-            path_mtu=network.path_mtu,
-            encrypted=network.encrypted,
-            overlay_key=network.overlay_key,
-            gateways=tuple(sorted(g for g in self.gateways if g.address != self.gateway)),
-            endpoints=tuple(sorted(self.endpoints)),
-            services=tuple(sorted(self.services)),
-            attachable=network.attachable,
-            attachable_range=_range_in(self.subnet, network.attachable_range),
-            refused=tuple(sorted(self.refused)),
-            source=source,
-            fixed_ipv6={_address(ipv4): str(IPv6Address(ipv6)) for ipv4, ipv6 in network.fixed_ipv6.items()},
-        )
+
+def _service(item: ServiceAssignment) -> ServiceView:
+    return ServiceView(
+        service_id=item.service_id,
+        name=item.name,
+        aliases=tuple(sorted(set(item.aliases))),
+        virtual_ip=_address(item.virtual_ip) if item.virtual_ip else "",
+        stack=item.stack,
+        affinity=item.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP,
+        ports=tuple(sorted((port.name, PROTOCOLS[port.protocol], port.target_port) for port in item.ports)),
+        leaving=item.leaving,
+    )
 
 
 def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -498,8 +538,7 @@ def _proxy_targets(networks: Mapping[str, NetworkView], routes: Iterable[Assignm
                 yield _node_address(host, family_of(host)), port
     for network in networks.values():
         if network.ingress:
-            for endpoint in network.endpoints:
-                yield from ((endpoint.address, port) for port in ports[endpoint.service_id])
+            yield from [(end.address, port) for end in network.endpoints for port in ports[end.service_id]]
 
 
 def _host_targets(endpoints: Iterable[Assignment], routes: list[Assignment]) -> Iterator[tuple[str, int]]:
@@ -519,12 +558,13 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
     network = networks.get(item.network_id)
     services = (item.service_id, *item.shared_with)
     endpoints = tuple(found for key in services for found in network.serving_endpoints(key)) if network else ()
-    endpoints = tuple(endpoint for endpoint in endpoints if item.task_ports.get(endpoint.task_id) != 0)
+    task_ports = dict(item.task_ports)
+    endpoints = tuple(endpoint for endpoint in endpoints if task_ports.get(endpoint.task_id) != 0)
     own = tuple(endpoint for endpoint in endpoints if endpoint.node_id == node_id)
     only, prefer = PortConfig.LOCAL_ONLY, PortConfig.LOCAL_PREFER
     is_local = item.port.local == only or (item.port.local == prefer and bool(own))
     chosen = own if is_local else endpoints
-    target_ports = (item.task_ports.get(endpoint.task_id, item.port.target_port) for endpoint in chosen)
+    target_ports = (task_ports.get(endpoint.task_id, item.port.target_port) for endpoint in chosen)
     return PublishedPort(
         published_port=item.port.published_port,
         protocol=PROTOCOLS[item.port.protocol],
@@ -532,14 +572,13 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
         service_id=item.service_id,
         network_id=item.network_id,
         targets=tuple(endpoint.address for endpoint in chosen),
-        target_ports=tuple(target_ports) if item.task_ports else (),
+        target_ports=tuple(target_ports) if task_ports else (),
         local=is_local,
         affinity=item.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP,
         loopback=bool(item.port.host_ip),
     )
 
 
-@lru_cache(maxsize=2**14)  # every apply reads every address again
 def _address(text: str) -> str:
     return str(IPv4Address(text))
 

@@ -25,7 +25,7 @@ FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes, and whi
 STOP_TIMEOUT_S = 5.0  # a task that has to stop waits no longer than this to be taken out of load balancing
 
 #: Gets a leader's complete assignments when the networking has applied them.
-OnProgrammed = Callable[[Sequence[Assignment], Position], None]
+OnProgrammed = Callable[[Iterable[Assignment], Position], None]
 
 log = structlog.get_logger(__name__)
 
@@ -216,7 +216,7 @@ class NetworkReconciler:
 
     async def _apply(self) -> None:
         """Apply the current set, and notify the listener if the outcome differs from the last one."""
-        generation, items = self._assignments.generation, list(self._assignments.items.values())
+        generation, items = self._assignments.generation, self._assignments.grouped()
         received, confirmed = self._assignments.received, self._assignments.confirmed
         changed_at_s, self._changed_at_s = self._changed_at_s, None
         work = asyncio.ensure_future(asyncio.to_thread(self._network.apply, items, confirmed=confirmed))
@@ -231,7 +231,7 @@ class NetworkReconciler:
             self._on_programmed(items, received)
         if changed_at_s is not None:
             self.latencies.add(time.monotonic() - changed_at_s)
-        networks = (item.network.network_id for item in items if item.WhichOneof("item") == "network")
+        networks = (item.network.network_id for item in items.others if item.WhichOneof("item") == "network")
         ready = frozenset(network_id for network_id in networks if self._network.ready(network_id))
         reasons = tuple((problem.network_id, problem.message) for problem in problems)
         if self._notified is None or reasons != self._notified.problems:  # what lasts is logged once

@@ -5,7 +5,7 @@ from ipaddress import ip_network
 from swarm_worker.net.dns.zones import is_in
 from swarm_worker.net.families import Family
 from swarm_worker.net.kernel import conntrack
-from swarm_worker.net.plan import NetworkPlan
+from swarm_worker.net.plan import NetworkPlan, NetworkView, kept_with_view
 
 
 class StaleConnections:
@@ -28,7 +28,7 @@ class StaleConnections:
         has the plan; older rules would send the clients the same way again.  Raises KernelError.
         """
         plan = whole.of_family(self._family)
-        endpoints = {key: frozenset(e.address for e in network.endpoints) for key, network in plan.networks.items()}
+        endpoints = {key: _addresses(network) for key, network in plan.networks.items()}
         known = frozenset[str]().union(*endpoints.values())
         udp_ports = frozenset(port.published_port for port in plan.ports if port.protocol == "udp" and port.targets)
         self._endpoints = {key: now.union(self._endpoints.get(key, ())) for key, now in endpoints.items()}
@@ -52,3 +52,8 @@ class StaleConnections:
         subnets = (network.subnet for network in networks)
         known |= {network.gateway for network in networks}  # plain containers' lookups are redirected there
         return {orphan for orphan in conntrack.orphans(self._family, subnets, known) if not is_in(orphan, plain)}
+
+
+@kept_with_view
+def _addresses(network: NetworkView) -> frozenset[str]:
+    return frozenset(endpoint.address for endpoint in network.endpoints)

@@ -9,7 +9,7 @@ import os
 import resource
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import structlog
@@ -17,7 +17,8 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
 from swarm_api.routing_pb2 import RoutingConfig
 
-from swarm_worker.core.proxy.build import blamed_keys, make_plan
+from swarm_worker.core.grouped_assignments import GroupedAssignments
+from swarm_worker.core.proxy.build import blamed_keys, inputs_of, make_plan
 from swarm_worker.core.proxy.changes import Command, commands_between, server_commands
 from swarm_worker.core.proxy.plan import CONFIG_FILE, Machine, Plan
 from swarm_worker.net.kernel.host import listening_ports
@@ -58,7 +59,8 @@ class Driver:
         self._lock = threading.Lock()
         self._program: Program | None = None
         self._running: Plan | None = None  # None: not known
-        self._inputs: tuple[Sequence[Assignment], Machine] | None = None  # of `_running`, if all of it was loaded
+        self._inputs: tuple[GroupedAssignments, Machine] | None = None  # of `_running`, if all of it was loaded
+        self._assignments = GroupedAssignments()  # the latest, of all networks
         self._rejected: dict[str, Assignment] = {}  # what HAProxy refused is left out until it changes
         self._taken_ports: frozenset[int] = frozenset()
         self._leftovers = Leftovers()
@@ -70,9 +72,10 @@ class Driver:
         """What HAProxy has loaded, if that is known."""
         return self._running
 
-    def apply(self, assignments: Sequence[Assignment] | None) -> Status:
+    def apply(self, assignments: GroupedAssignments | None) -> Status:
         """Start, change or end HAProxy. With None, for assignments that are not known yet, only keep it running."""
-        config = next((item.proxy.config for item in assignments or () if item.HasField("proxy")), None)
+        others = assignments.others if assignments else ()
+        config = next((item.proxy.config for item in others if item.HasField("proxy")), None)
         with self._lock:
             failure = ""
             try:
@@ -107,9 +110,11 @@ class Driver:
         self._process.stop()
         self._folder.remove()
         self._running = self._inputs = None
+        self._assignments = GroupedAssignments()
         self._rejected, self._taken_ports, self._leftovers = {}, frozenset(), Leftovers()
 
-    def _serve(self, assignments: Sequence[Assignment], config: RoutingConfig, *, is_outdated: bool) -> None:
+    def _serve(self, assignments: GroupedAssignments, config: RoutingConfig, *, is_outdated: bool) -> None:
+        self._assignments = assignments
         if not self._process.pid:
             self._program = self._running = self._inputs = None
         elif is_outdated:
@@ -117,21 +122,22 @@ class Driver:
                 self._program = find_program()  # another version may need other files
         self._program = self._program or find_program()
         machine = self._machine(self._program, config)
-        if (assignments, machine) == self._inputs:
+        inputs = inputs_of(assignments)
+        if (inputs, machine) == self._inputs:
             return
         self._inputs, self._leftovers = None, replace(self._leftovers, exist=True)
-        self._rejected = {item.key: item for item in assignments if self._rejected.get(item.key) == item}
-        while plan := make_plan(assignments, machine, frozenset(self._rejected), self._running):
+        self._rejected = {item.key: item for item in inputs.others if self._rejected.get(item.key) == item}
+        while plan := make_plan(inputs, machine, frozenset(self._rejected), self._running):
             try:
                 self._load(plan, self._program)
                 break
             except LoadError as error:
                 blamed = set(blamed_keys(plan, error.output)) - self._rejected.keys()
-                culprits = {item.key: item for item in assignments if item.key in blamed}
+                culprits = {item.key: item for item in inputs.others if item.key in blamed}
                 if not culprits:
                     raise
                 self._rejected |= culprits
-        self._inputs = assignments, machine
+        self._inputs = inputs, machine
 
     def _machine(self, program: Program, config: RoutingConfig) -> Machine:
         """Describe this machine. HAProxy would refuse all ports if one were taken, so such ports are left out."""
@@ -227,7 +233,7 @@ class Driver:
         """Return the tasks that still have requests although they ended a while ago."""
         if self._inputs is None:
             return set()
-        now = time.monotonic()
-        ended = self._leftovers.busy_tasks - {item.endpoint.task_id for item in self._inputs[0]}
+        now, busy = time.monotonic(), self._leftovers.busy_tasks
+        ended = busy - {endpoint.task_id for endpoint in self._assignments.endpoints_of(busy)}
         self._ended_at = {task_id: self._ended_at.get(task_id, now) for task_id in ended}
         return {task_id for task_id, ended_at in self._ended_at.items() if now - ended_at > _LOST_AFTER_S}

@@ -32,9 +32,7 @@ def sweep(haproxy: ProxyProcess, wanted: Mapping[str, Mapping[str, Server]], los
     busy: set[str] = set()
     is_clean = True
     for pid in (processes.current, *processes.old):
-        for backend, server, address, is_connected in _servers(haproxy, pid):
-            if server in wanted.get(backend, ()):
-                continue
+        for backend, server, address, is_connected in _unwanted_servers(haproxy, pid, wanted):
             if is_connected and _has_requests(haproxy, pid, backend, server):
                 busy.add(server)
                 if server in lost_tasks:
@@ -53,9 +51,13 @@ def _end_requests(pid: int, address: str, wanted: Mapping[str, Mapping[str, Serv
         log.warning("requests to a lost task wait for their timeout", address=address, error=str(error))
 
 
-def _servers(haproxy: ProxyProcess, pid: int) -> Iterator[tuple[str, str, str, bool]]:
+def _unwanted_servers(
+    haproxy: ProxyProcess, pid: int, wanted: Mapping[str, Mapping[str, Server]]
+) -> Iterator[tuple[str, str, str, bool]]:
     """Yield each server's backend, name and address, and whether it has connections in use. `show stat` costs more."""
-    for row in csv.DictReader(haproxy.ask(pid, "show servers conn").removeprefix("# ").splitlines(), delimiter=" "):
+    names = {f"{backend}/{server}" for backend, servers in wanted.items() for server in servers}
+    lines = haproxy.ask(pid, "show servers conn").removeprefix("# ").splitlines()
+    for row in csv.DictReader((line for line in lines if line.partition(" ")[0] not in names), delimiter=" "):
         if row.get("used_cur"):
             backend, _, server = row["bkname/svname"].partition("/")
             yield backend, server, join_address(row["addr"], int(row["port"])), row["used_cur"] != "0"

@@ -10,7 +10,7 @@ Certificates are not saved on disk.  So a restarted worker keeps HAProxy running
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -19,6 +19,7 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
 
 from swarm_worker.core.assignments import AssignmentSet, Position
+from swarm_worker.core.grouped_assignments import GroupedAssignments, grouped
 from swarm_worker.core.proxy.plan import Server
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ _CHECK_INTERVAL_S = 2.0
 _DRAIN_INTERVAL_S = 0.2  # while a task that has to stop has requests
 _MIN_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.1, 10.0
 _BEFORE_RELOAD_TIMEOUT_S = 5.0
-_KINDS = frozenset({"proxy", "withdrawn", "route", "certificate", "network", "endpoint"})
+_NOTHING = GroupedAssignments()
 
 log = structlog.get_logger(__name__)
 
@@ -54,7 +55,7 @@ class Proxy:
         self._before_reload = before_reload
         self._bind_address = bind_address
         self._driver: Driver | None = None
-        self._wanted: Sequence[Assignment] | None = None  # None: no leader has answered yet
+        self._wanted: GroupedAssignments | None = None  # None: no leader has answered yet
         self._position = Position()  # of `_wanted`
         self._wake = asyncio.Event()
         self._turn = asyncio.Lock()
@@ -62,10 +63,11 @@ class Proxy:
         if paths.proxy_dir.exists():
             assignments.proxied = Position()
 
-    def follow(self, items: Sequence[Assignment], position: Position) -> None:
+    def follow(self, items: Iterable[Assignment], position: Position) -> None:
         """Take a leader's complete assignments, which the node's networking has just applied."""
-        is_routing = not self._has_left and any(item.HasField("proxy") for item in items)
-        self._wanted = [item for item in items if item.WhichOneof("item") in _KINDS] if is_routing else []
+        assigned = grouped(items)
+        is_routing = not self._has_left and any(item.HasField("proxy") for item in assigned.others)
+        self._wanted = assigned if is_routing else _NOTHING
         if is_routing and self._assignments.proxied is None:
             self._assignments.proxied = Position()
         if position != self._position:
@@ -97,7 +99,7 @@ class Proxy:
 
     async def leave(self) -> None:
         """End HAProxy for good, and remove its keys."""
-        self._has_left, self._wanted = True, []
+        self._has_left, self._wanted = True, _NOTHING
         if self._assignments.proxied is not None:
             await self._apply()
 
@@ -107,9 +109,9 @@ class Proxy:
             self._driver = self._driver or self._make_driver()
             status = await asyncio.to_thread(self._driver.apply, wanted)
         # Also after a failure: a broken proxy must not delay the tasks of all nodes.
-        self._assignments.proxied = None if wanted == [] == self._wanted else position
-        stopping = (item.endpoint.task_id for item in wanted or () if not item.endpoint.serving)
-        self._assignments.busy_tasks = status.busy_tasks.intersection(stopping) if status.busy_tasks else frozenset()
+        self._assignments.proxied = None if wanted is _NOTHING is self._wanted else position
+        busy = wanted.endpoints_of(status.busy_tasks) if wanted else []
+        self._assignments.busy_tasks = frozenset(endpoint.task_id for endpoint in busy if not endpoint.serving)
         problem = status.problem[:MAX_PROBLEM_LENGTH]
         if problem and problem != self.problem:
             log.warning("proxy problem", problem=problem)

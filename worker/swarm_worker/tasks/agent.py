@@ -184,7 +184,7 @@ class Agent:
                 task.cancel()
             self._executor.close()
             with contextlib.suppress(OSError):
-                self._assignments_file.save(self._assignments_to_save())
+                self._assignments_file.save(*self._assignments_to_save())
             self._network.close()
 
     def post(self, event: events.Event) -> None:
@@ -476,22 +476,22 @@ class Agent:
                     await self._saves_at_once.wait()
             self._unsaved.clear()
             self._saves_at_once.clear()
-            received, message = self.assignments.received, self._assignments_to_save()
+            received, parts = self.assignments.received, self._assignments_to_save()
             try:
-                await asyncio.to_thread(self._assignments_file.save, message)
+                await asyncio.to_thread(self._assignments_file.save, *parts)
             except OSError as error:
                 log.warning("the assignments could not be saved", error=str(error))
             self.assignments.stored = received  # also after a failure: a full disk must not delay the stops of all
             self.has_applied.set()
 
-    def _assignments_to_save(self) -> SessionMessage:
+    def _assignments_to_save(self) -> tuple[SessionMessage, bytes]:
         """The assignments, each task with the state observed on this node: the manager's may lag behind."""
-        message = self.assignments.saved()
+        message = self.assignments.saved_without_members()
         for item in message.set:
             record = self._machine.records.get(item.task.id) if item.HasField("task") else None
             if record:
                 item.task.status.CopyFrom(record.status())
-        return message
+        return message, self.assignments.grouped().encoded_members()
 
 
 def _kill_processes(container_id: str) -> None:

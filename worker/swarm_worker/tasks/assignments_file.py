@@ -27,7 +27,7 @@ class AssignmentsFile:
         except (FileNotFoundError, DecodeError):
             return SessionMessage()
 
-    def save(self, message: SessionMessage) -> None:
-        """Replace the file."""
+    def save(self, message: SessionMessage, encoded_rest: bytes = b"") -> None:
+        """Replace the file. `encoded_rest` is a second message, which `load` merges with the first."""
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_private(self.path, message.SerializeToString(), durable=False)
+        write_private(self.path, message.SerializeToString() + encoded_rest, durable=False)

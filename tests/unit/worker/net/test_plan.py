@@ -158,7 +158,7 @@ def test_no_service_gets_the_clusters_own_ports() -> None:
 @pytest.mark.parametrize(("ipv6_subnet", "mtu"), [("", 1150), ("fd00:1::/64", 1280)])
 def test_the_path_that_one_node_reports_does_not_take_ipv6_from_the_others(ipv6_subnet: str, mtu: int) -> None:
     made = plan(network("red", 1, ipv6_subnet=ipv6_subnet, path_mtu=1200))
-    assert OverlaySpec.of(made.networks["red"], made, Underlay("192.168.0.1", 2, 1500)).mtu == mtu
+    assert OverlaySpec.of(made.networks["red"], Underlay("192.168.0.1", 2, 1500)).mtu == mtu
 
 
 def test_addresses_of_nodes_have_the_underlay_s_version_and_no_text() -> None:

@@ -5,7 +5,6 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_api.dispatcher_pb2 import EndpointAssignment
 from swarm_api.naming import PAGE_SERVER_NAME
 from swarm_api.routing_pb2 import Route, RouteAssignment, RouteRedirect
 
@@ -18,7 +17,7 @@ from swarm_worker.core.proxy.handover import PEERS
 from swarm_worker.core.proxy.limits import HEADER_BYTES, HEADERS_TIMEOUT_MS, route_timeouts
 from swarm_worker.core.proxy.matching import REFUSE_PARENT_SEGMENTS
 from swarm_worker.core.proxy.passwords import UserList, password_rules, user_list
-from swarm_worker.core.proxy.plan import MANAGERS_CA_FILE, Server, UnusableError
+from swarm_worker.core.proxy.plan import MANAGERS_CA_FILE, Endpoint, Server, UnusableError
 from swarm_worker.core.proxy.repeats import ANSWER_RULES
 from swarm_worker.core.proxy.rewrites import redirect_rules, rewrite_rules
 from swarm_worker.core.proxy.syntax import checked, constant, milliseconds, section, word
@@ -57,16 +56,17 @@ def open_backend(assigned: RouteAssignment, cookie_key: str) -> Backend:
     return _backend(assigned.id, assigned.route.SerializeToString(deterministic=True), cookie_key)
 
 
-def servers_of(assigned: RouteAssignment, endpoints: Iterable[EndpointAssignment]) -> dict[str, Server]:
+def servers_of(assigned: RouteAssignment, endpoints: Iterable[Endpoint]) -> dict[str, Server]:
     """Return a route's servers by name, given the serving endpoints of its service."""
     if assigned.route.HasField("redirect"):
         return {}
     options = _MANAGER_OPTIONS if assigned.targets_ca_pem else _SERVER_OPTIONS.get(assigned.route.protocol, "")
+    weights, ports, usual_port = dict(assigned.weights), dict(assigned.ports), assigned.route.port
     servers = {}
     for endpoint in endpoints:
         task_id = checked(endpoint.task_id, syntax.NAME, "a task's id")
-        weight = min(assigned.weights.get(task_id, _DEFAULT_WEIGHT), _MAX_WEIGHT)
-        address = syntax.socket_address(endpoint.address, assigned.ports.get(task_id, assigned.route.port))
+        weight = min(weights.get(task_id, _DEFAULT_WEIGHT), _MAX_WEIGHT)
+        address = syntax.socket_address(endpoint.address, ports.get(task_id, usual_port))
         servers[task_id] = Server(address, weight, task_id, options)
     for target in assigned.addresses:
         host, _, port = target.rpartition(":")

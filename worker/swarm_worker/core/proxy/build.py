@@ -3,12 +3,13 @@
 import hashlib
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment
+from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteAssignment
 from swarm_api.spec.networks import HOST_NETWORK
 
+from swarm_worker.core.grouped_assignments import GroupedAssignments, decoded, grouped
 from swarm_worker.core.proxy.backends import Backend, closed_backend, open_backend, servers_of
 from swarm_worker.core.proxy.certificates import FALLBACK_FILE, FALLBACK_HOST, clean_pem, fallback_pem
 from swarm_worker.core.proxy.challenges import challenge_files
@@ -24,6 +25,7 @@ from swarm_worker.core.proxy.plan import (
     CONFIG_FILE,
     MANAGERS_CA_FILE,
     SCRIPT_FILE,
+    Endpoint,
     Machine,
     Plan,
     Server,
@@ -35,6 +37,14 @@ from swarm_worker.core.proxy.syntax import HOST, NAME, checked
 from swarm_worker.core.proxy.uploads import upload_files
 
 _ROUTE_KEY, _CERTIFICATE_KEY = "route/", "certificate/"
+_KINDS = frozenset({"proxy", "withdrawn", "route", "certificate", "network"})
+
+
+def inputs_of(assignments: GroupedAssignments) -> GroupedAssignments:
+    """Return the assignments that a plan depends on. While these stay equal, no new plan is needed."""
+    others = tuple(item for item in assignments.others if item.WhichOneof("item") in _KINDS)
+    reached = {HOST_NETWORK, *(item.network.network_id for item in others if item.network.ingress)}
+    return GroupedAssignments({key: members for key, members in assignments.members.items() if key in reached}, others)
 
 
 def make_plan(
@@ -42,18 +52,20 @@ def make_plan(
 ) -> Plan | None:
     """Return the plan, or None if the node runs no proxy. `rejected` has keys that `blamed_keys` has given.
 
-    While the routes stay the same, their shared files are taken from the plan `before`.
+    Unchanged endpoints are taken from the plan `before`, and so are the shared files while the routes stay the same.
     """
+    inputs = inputs_of(grouped(assignments))
     by_kind: dict[str | None, list[Assignment]] = defaultdict(list)
-    for item in assignments:
+    for item in inputs.others:
         by_kind[item.WhichOneof("item")].append(item)
     if not by_kind["proxy"]:
         return None
-    ingress = {item.network.network_id for item in by_kind["network"] if item.network.ingress}
-    reached = {*ingress, HOST_NETWORK}
+    known = before.endpoints if before else {}
+    members = (encoded for network in inputs.members.values() for encoded in network.values())
+    parsed = {encoded: known.get(encoded) or _endpoint(encoded) for encoded in members}
     serving = defaultdict(list)
-    for endpoint in (item.endpoint for item in by_kind["endpoint"]):
-        if endpoint.serving and endpoint.service_id and endpoint.network_id in reached:
+    for endpoint in parsed.values():
+        if endpoint.serving and endpoint.service_id:
             serving[endpoint.service_id].append(endpoint)
     draft = _Draft(by_kind["proxy"][0].proxy, machine, rejected)
     for item in sorted(by_kind["route"], key=lambda item: item.key):
@@ -61,7 +73,7 @@ def make_plan(
         draft.add_route(item.route, endpoints, serving[item.route.auth_service_id])
     for item in sorted(by_kind["certificate"], key=lambda item: item.key):
         draft.add_certificate(item.certificate)
-    return draft.finish(before, is_withdrawn=bool(by_kind["withdrawn"]))
+    return draft.finish(before, parsed, is_withdrawn=bool(by_kind["withdrawn"]))
 
 
 def blamed_keys(plan: Plan, output: str) -> frozenset[str]:
@@ -82,6 +94,12 @@ def blamed_keys(plan: Plan, output: str) -> frozenset[str]:
     return frozenset(routes | {_CERTIFICATE_KEY + name.removesuffix(".pem") for name in files})
 
 
+def _endpoint(encoded: bytes) -> Endpoint:
+    """Read a member of a network. Gateways and services give an endpoint that does not serve."""
+    (item,) = decoded([encoded])
+    return Endpoint(item.endpoint.service_id, item.endpoint.task_id, item.endpoint.address, item.endpoint.serving)
+
+
 class _Draft:
     """Collects the routes and certificates of a plan."""
 
@@ -99,8 +117,8 @@ class _Draft:
     def add_route(
         self,
         assigned: RouteAssignment,
-        endpoints: Sequence[EndpointAssignment],
-        auth_endpoints: Sequence[EndpointAssignment],
+        endpoints: Sequence[Endpoint],
+        auth_endpoints: Sequence[Endpoint],
     ) -> None:
         name, key = assigned.id, _ROUTE_KEY + assigned.id
         if not NAME.fullmatch(name):
@@ -133,7 +151,7 @@ class _Draft:
         except UnusableError as error:
             self._problems[key] = f"the certificate for {_first_host(certificate.hosts)} is not used: {error}"
 
-    def finish(self, before: Plan | None, *, is_withdrawn: bool) -> Plan:
+    def finish(self, before: Plan | None, endpoints: Mapping[bytes, Endpoint], *, is_withdrawn: bool) -> Plan:
         inputs = (self._proxy, self._machine, self._routes, is_withdrawn)
         if before and before.shared.inputs == inputs:
             shared = before.shared
@@ -152,9 +170,10 @@ class _Draft:
             structure=hashlib.sha256(structure.encode()).hexdigest(),
             problems=self._problems,
             shared=shared,
+            endpoints=endpoints,
         )
 
-    def _add_question(self, assigned: RouteAssignment, endpoints: Sequence[EndpointAssignment]) -> None:
+    def _add_question(self, assigned: RouteAssignment, endpoints: Sequence[Endpoint]) -> None:
         if assigned.route.HasField("forward_auth"):
             question = question_of(assigned)
             self._servers[question.service.id] = servers_of(question.service, endpoints)

@@ -1,7 +1,7 @@
 """The facts that a plan for the proxy is made from, and what it consists of."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 CONFIG_FILE = "haproxy.cfg"
@@ -28,6 +28,15 @@ class Machine:
     cores: int = 2
     bind_address: str = ""  # empty: all of the machine's
     memory_bytes: int = 2**30
+
+
+class Endpoint(NamedTuple):
+    """What the proxy needs to know of a task's address."""
+
+    service_id: str
+    task_id: str
+    address: str
+    serving: bool
 
 
 class Server(NamedTuple):
@@ -67,3 +76,4 @@ class Plan:
     structure: str  # a digest of all that only a reload can change
     problems: Mapping[str, str]  # by the key of an assignment: why it is not served
     shared: SharedFiles
+    endpoints: Mapping[bytes, Endpoint] = field(compare=False)  # by their encoded assignments, for the next plan

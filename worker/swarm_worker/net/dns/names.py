@@ -2,20 +2,17 @@
 
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network
-from weakref import WeakKeyDictionary
 
 from swarm_api.naming import name_in_file
 
 from swarm_worker.net.dns.service_names import Service
 from swarm_worker.net.dns.zones import Client, NetworkZone, Zones, is_in
-from swarm_worker.net.plan import EndpointView, NetworkPlan, NetworkView, ServiceView, TaskView
-
-_zones: WeakKeyDictionary[NetworkView, NetworkZone] = WeakKeyDictionary()  # a change seldom concerns all networks
+from swarm_worker.net.plan import EndpointView, NetworkPlan, NetworkView, ServiceView, TaskView, kept_with_view
 
 
 def zones_of(plan: NetworkPlan) -> Zones:
     """The zones of all networks of a node."""
-    networks = {key: _zones.get(view) or _zones.setdefault(view, _zone(view)) for key, view in plan.networks.items()}
+    networks = {key: _zone(view) for key, view in plan.networks.items()}
     clients = {address: _client(plan.networks, task) for task in plan.tasks for _, address in task.addresses}
     return Zones(networks, clients)
 
@@ -31,6 +28,7 @@ def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
     return Client([*joined, *task.macvlans], list(servers) or None, aliases)
 
 
+@kept_with_view
 def _zone(network: NetworkView) -> NetworkZone:
     unready: dict[str, list[EndpointView]] = {}
     for endpoint in network.endpoints:

@@ -36,7 +36,7 @@ class ResolverProcess:
         self._run_dir = run_dir
         self._log_file = log_file
         self._arguments = [str(run_dir), str(resolv_conf), str(port)]
-        self._published: str | None = None
+        self._published: tuple[object, object] | None = None  # the networks and the clients
         self._sequence = 0  # of the zones file; the first publish() always writes and loads it
         self._lock = threading.RLock()  # the watching thread may restart the resolver during publish()
         self._children: list[subprocess.Popen[bytes]] = []  # the newest last; earlier ones until they have ended
@@ -51,7 +51,7 @@ class ResolverProcess:
         """
         with self._lock:
             is_written = (self._run_dir / resolver.ZONES_FILE).exists()
-            changed = not is_written or zones.encode(self._sequence) != self._published
+            changed = not is_written or (zones.networks, zones.clients) != self._published
             if changed:
                 self._write(zones)
             status = self._ensure()
@@ -59,7 +59,7 @@ class ResolverProcess:
                 status = _command(self._run_dir, "load")
             if "failed" in status:
                 raise ResolverError(f"The resolver could not load its zones: {status['failed']}.")
-            self._published = zones.encode(self._sequence)
+            self._published = zones.networks, zones.clients
             errors: dict[str, str] = status["errors"]
             return errors
 

@@ -32,7 +32,7 @@ from swarm_api.runtime.background_tasks import connection_handler
 from swarm_worker.net.dns.listeners import Datagrams, Listener
 from swarm_worker.net.dns.responder import Responder
 from swarm_worker.net.dns.upstream import Upstream
-from swarm_worker.net.dns.zones import Zones
+from swarm_worker.net.dns.zones import Zones, ZonesParser
 
 ZONES_FILE, CONTROL_SOCKET, PID_FILE = "resolver.json", "resolver.sock", "resolver.pid"
 
@@ -62,11 +62,12 @@ class Resolver:
         self._listeners: dict[str, Listener] = {}
         self._errors: dict[str, str] = {}
         self._sequence = 0
+        self._parser = ZonesParser()
         self._version = version()  # of the running code, even if the files change later
 
     async def load(self) -> None:
         """Serve the zones file. Raises OSError or ValueError when it cannot be read, and keeps the old zones then."""
-        document = json.loads(self._zones_file.read_text())
+        document = self._parser.parse(self._zones_file.read_text())
         zones = Zones.from_json(document)
         self._responder.load(zones)
         self._sequence = int(document["sequence"])

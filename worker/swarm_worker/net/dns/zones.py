@@ -12,7 +12,7 @@ the client's own resolver gives.
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import Enum, auto
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
@@ -50,9 +50,20 @@ class NetworkZone:
     fixed_ipv6: Mapping[str, str] = field(default_factory=dict)  # by IPv4 address
 
     @cached_property
+    def names(self) -> ServiceNames:
+        """Its names, ready for lookups."""
+        return ServiceNames(self.services, self.plain_containers)
+
+    @cached_property
     def encoded(self) -> str:
-        """The zone as a JSON object."""
-        return json.dumps({**vars(self), "services": list(map(vars, self.services))})
+        """The zone as a JSON object, on one line."""
+        values = {part.name: getattr(self, part.name) for part in fields(self)}
+        return json.dumps({**values, "services": list(map(vars, self.services))}, check_circular=False)
+
+    @classmethod
+    def from_json(cls, zone: Mapping[str, Any]) -> "NetworkZone":
+        """Return the zone in such an object."""
+        return cls(**{**zone, "services": [Service(**service) for service in zone["services"]]})
 
 
 class Verdict(Enum):
@@ -92,7 +103,7 @@ class Zones:
 
     @cached_property
     def _names(self) -> dict[str, ServiceNames]:
-        return {key: ServiceNames(zone.services, zone.plain_containers) for key, zone in self.networks.items()}
+        return {key: zone.names for key, zone in self.networks.items()}
 
     @cached_property
     def virtual_ips(self) -> frozenset[str]:
@@ -103,14 +114,14 @@ class Zones:
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
         """The zones in a parsed zones file. Raises KeyError, TypeError or ValueError for any other document."""
         networks = {
-            key: NetworkZone(**{**zone, "services": [Service(**service) for service in zone["services"]]})
+            key: zone if isinstance(zone, NetworkZone) else NetworkZone.from_json(zone)
             for key, zone in document["networks"].items()
         }
         return cls(networks, {address: Client(**client) for address, client in document["clients"].items()})
 
     def encode(self, sequence: int) -> str:
-        """The zones file with this number, in JSON. Each zone is encoded once: a change seldom concerns all."""
-        networks = ", ".join(f"{json.dumps(key)}: {zone.encoded}" for key, zone in self.networks.items())
+        """The zones file with this number, in JSON. Every second line is a zone, for `ZonesParser`."""
+        networks = ", ".join(f"{json.dumps(key)}:\n{zone.encoded}\n" for key, zone in self.networks.items())
         clients = json.dumps({address: vars(client) for address, client in self.clients.items()})
         return f'{{"networks": {{{networks}}}, "clients": {clients}, "sequence": {sequence}}}'
 
@@ -217,6 +228,23 @@ class Zones:
         if is_ours or (has_no_way_out and not name_servers):
             return Lookup(Verdict.UNKNOWN)
         return Lookup(Verdict.FOREIGN, name_servers=name_servers)
+
+
+class ZonesParser:
+    """Parses one zones file after the other. A change seldom concerns all zones, so it parses only the new lines."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, NetworkZone] = {}  # the zones of the last file, by their line
+
+    def parse(self, text: str) -> dict[str, Any]:
+        """Return the document for `Zones.from_json`. A worker of 0.6 writes one line, which is parsed as a whole."""
+        lines = text.split("\n")
+        frame, zones = lines[::2], lines[1::2]
+        document: dict[str, Any] = json.loads("null".join(frame))
+        self._known = {line: self._known.get(line) or NetworkZone.from_json(json.loads(line)) for line in zones}
+        if zones:
+            document["networks"] = dict(zip(document["networks"], map(self._known.get, zones), strict=True))
+        return document
 
 
 def _port_in(name: str) -> tuple[str, str]:

@@ -36,7 +36,7 @@ from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 
 from swarm_worker.net.families import IPV4, Family, family_of
 from swarm_worker.net.firewall.nftables import Rules, element_command, elements
-from swarm_worker.net.plan import NetworkPlan
+from swarm_worker.net.plan import NetworkPlan, NetworkView, kept_with_view
 
 TABLE = "sw_guard"
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
@@ -157,12 +157,16 @@ class Ipv6Guard(Rules):
 def guard(plan: NetworkPlan, overlay_port: int, cluster_ports: frozenset[int], family: Family = IPV4) -> Guard:
     """The guard of a node with this plan."""
     networks = plan.networks.values()
-    nodes = {address for network in networks for address in network.peers.values()}
-    nodes |= plan.other_nodes
+    nodes = plan.other_nodes.union(*map(_nodes_of_peers, networks))
     encrypted = tuple(sorted((n.vni, str(tunnel_subnet(IPv4Network(n.subnet)))) for n in networks if n.encrypted))
     return Guard(
         frozenset(one for one in nodes if family_of(one) is family), overlay_port, cluster_ports, encrypted, family
     )
+
+
+@kept_with_view
+def _nodes_of_peers(network: NetworkView) -> tuple[str, ...]:
+    return tuple(set(network.peers.values()))
 
 
 def _to_cluster(ports: frozenset[int]) -> str:

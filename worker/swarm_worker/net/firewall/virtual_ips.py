@@ -24,7 +24,7 @@ from swarm_worker.net.firewall.nftables import (
     nat_chains,
     stale_keys,
 )
-from swarm_worker.net.plan import NetworkPlan
+from swarm_worker.net.plan import NetworkPlan, NetworkView, kept_with_view
 
 TABLE = "sw_vip"
 
@@ -97,16 +97,23 @@ def virtual_ips(plan: NetworkPlan) -> VirtualIps:
     addresses: set[str] = set()
     services: dict[tuple[str, str], Targets] = {}
     hairpins: dict[str, str] = {}
-    for network in plan.networks.values():
-        addresses |= network.virtual_ips()
-        for service in network.services:
-            targets = network.serving(service.service_id)
-            if service.virtual_ip and targets:
-                services[network.bridge, service.virtual_ip] = Targets(targets, service.affinity)
-        # Also those that drain: a packet may get its endpoint before a change of the table, and its source after it.
-        local = (endpoint.address for endpoint in network.endpoints if endpoint.node_id == plan.node_id)
-        hairpins.update(dict.fromkeys(local, network.gateway))
+    for part in map(_of_network, plan.networks.values()):
+        addresses |= part.addresses
+        services |= part.services
+        hairpins |= part.hairpins
     return VirtualIps(frozenset(addresses), services, hairpins, plan.family)
+
+
+@kept_with_view
+def _of_network(network: NetworkView) -> VirtualIps:
+    services, bridge = {}, network.bridge
+    for service in network.services:
+        targets = network.serving(service.service_id)
+        if service.virtual_ip and targets:
+            services[bridge, service.virtual_ip] = Targets(targets, service.affinity)
+    # Also those that drain: a packet may get its endpoint before a change of the table, and its source after it.
+    local = (endpoint.address for endpoint in network.endpoints if endpoint.node_id == network.node_id)
+    return VirtualIps(network.virtual_ips(), services, dict.fromkeys(local, network.gateway))
 
 
 def _chain(virtual_ip: str) -> str:
