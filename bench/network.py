@@ -4,6 +4,7 @@ speed      overlay against Docker Swarm's; virtual IP against a task's address; 
 wireguard  an encrypted network against WireGuard alone                                            network_wireguard.py
 names      lookups among 1,000 names, also during a flood                                          network_names.py
 change     what one endpoint's change costs a node that knows 1,000                                network_change.py
+worker     what one change costs among 10,000 tasks, and among 100,000 connections                 network_worker.py
 faults     for how long requests fail after a container is killed, a node lost, nftables flushed   network_traffic.py
 rolling    requests that fail in a rolling update, on each of --engines                            network_traffic.py
 
@@ -16,7 +17,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from bench import network_change, network_names, network_speed, network_traffic, network_wireguard
+from bench import network_change, network_names, network_speed, network_traffic, network_wireguard, network_worker
 from bench.arena import parser
 from bench.figures import Report
 from tests.engines import OTHERS
@@ -26,6 +27,7 @@ PARTS = {
     "wireguard": network_wireguard.measure,
     "names": network_names.measure,
     "change": network_change.measure,
+    "worker": network_worker.measure,
     "faults": network_traffic.measure_faults,
     "rolling": network_traffic.measure_rolling,
 }
