@@ -148,7 +148,7 @@ class Swarm:
         """What a person needs to see when something went wrong: nodes, and the end of every log."""
         parts = [f"node ls:\n{self._try('node', 'ls')}"]
         for host in self.hosts:
-            for log in self._logs(host):
+            for log in self.logs(host):
                 text = log.read_text(errors="replace").splitlines()[-lines:]
                 parts.append(f"{host.name} {log.name}:\n" + "\n".join(text))
         return "\n\n".join(parts)
@@ -188,7 +188,7 @@ class Swarm:
             return str(error)
         return done.stdout + done.stderr
 
-    def _logs(self, host: Host) -> list[Path]:
+    def logs(self, host: Host) -> list[Path]:
         init = host.init()
         inside = Path(f"/proc/{init.pid}/root{STATE_DIR}/log") if init else host.folder / "raftswarm" / "log"
         ours = (host.folder / name for name in ("boot.log", "daemon.log"))

@@ -69,6 +69,7 @@ class Sample(NamedTuple):
     received: float
     answer: frozenset[str]  # the addresses of a lookup; the name of the container that answered a request
     failure: str = ""
+    ends: str = ""  # the source and the destination of its last socket
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ is a generator that yields the socket it waits for.
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import selectors
@@ -13,6 +14,7 @@ import socket
 import struct
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from typing import NamedTuple, TypeVar
 
@@ -22,6 +24,7 @@ from tests.network_faults.judge import Route, Sample
 PERIOD_S = 1 / 20
 TIMEOUT_S = 10.0
 _CLONE_NEWNET = 0x40000000
+_SO_PEERNAME = 28  # unlike getpeername(), it answers before the connection is made
 _TRUNCATED, _CODE, _NXDOMAIN = 0x200, 0xF, 3
 _RECORD_BYTES = 16  # of an address, whose name is a pointer to the question
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -123,6 +126,15 @@ def result_of(exchange: Exchange[T]) -> T:
         return end.value
 
 
+def ends_of(connection: socket.socket) -> str:
+    """The source and the destination of an IPv4 socket, as `conntrack` lists them."""
+    source, source_port = connection.getsockname()
+    peer = bytes(16)
+    with contextlib.suppress(OSError):  # it had no route
+        peer = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERNAME, len(peer))
+    return f"src={source} dst={socket.inet_ntoa(peer[4:8])} sport={source_port} dport={int.from_bytes(peer[2:4])}"
+
+
 class Probe(NamedTuple):
     route: Route
     host: str
@@ -135,9 +147,11 @@ class Probes:
 
     def __init__(self, due: Callable[[], Iterable[Probe]]) -> None:
         self.samples: list[Sample] = []
+        self.failures: deque[Sample] = deque(maxlen=1000)  # the latest, for whoever takes them
         self.cpu_s = 0.0
         self._due = due
         self._open: dict[Probe, float] = {}  # -> when it was sent
+        self._ends: dict[Probe, str] = {}
         self._selector = selectors.DefaultSelector()
 
     def are_done(self, since: float, until: float) -> bool:
@@ -165,10 +179,13 @@ class Probes:
 
     def _advance(self, probe: Probe) -> None:
         try:
-            self._selector.register(*next(probe.exchange), probe)
+            waiting, event = next(probe.exchange)
+            self._ends[probe] = ends_of(waiting)
+            self._selector.register(waiting, event, probe)
         except StopIteration as end:
             self._finish(probe, end.value)
         except ProcessLookupError:
+            self._ends.pop(probe, None)
             del self._open[probe]
         except OSError as error:
             self._finish(probe, failure=str(error))
@@ -176,5 +193,8 @@ class Probes:
     def _finish(self, probe: Probe, answer: frozenset[str] = frozenset(), failure: str = "") -> None:
         probe.exchange.close()
         sent, now = self._open[probe], time.monotonic()
-        self.samples.append(Sample(probe.route, probe.host, probe.client, sent, now, answer, failure))
+        sample = Sample(probe.route, probe.host, probe.client, sent, now, answer, failure, self._ends.pop(probe, ""))
+        self.samples.append(sample)
+        if failure:
+            self.failures.append(sample)
         del self._open[probe]

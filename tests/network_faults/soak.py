@@ -5,26 +5,32 @@
   scripts/soak network --faults kill,power --seconds 60  only these
 
 The bounds are for a machine that has no other work. Exit code 0: all were kept.  1: not.  Needs root.
+For each fault with a violation, it names a folder with the failed requests and each host's logs and networking.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import random
 import signal
 import sys
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from testbed.cluster import Testbed
 from testbed.errors import TestbedError
 from testbed.swarm import Swarm
+from tests.network_faults.evidence import Evidence
 from tests.network_faults.faults import FAULTS
 from tests.network_faults.stage import IMAGES, LONG, Stage
 
 _HOSTS = 4
 _SHOWN = 4  # violations of one fault, from each end
+_FAILURES = (TestbedError, AssertionError, OSError)
 
 
 def arguments(words: Sequence[str]) -> argparse.Namespace:
@@ -50,27 +56,48 @@ def schedule(names: Sequence[str], seed: int) -> Iterator[str]:
         yield from draw.sample(names, len(names))
 
 
-def soak(stage: Stage, names: Sequence[str], seed: int, seconds: float) -> int:
-    """Play and print; the number of violations."""
+@contextlib.contextmanager
+def evidence_in(folder: Path, stage: Stage) -> Iterator[Evidence]:
+    """Collect evidence meanwhile. Keep it after a failure too, and name the folder if it is kept."""
+    evidence = Evidence(stage, folder)
+    try:
+        with evidence.collecting():
+            try:
+                yield evidence
+            except _FAILURES as error:
+                evidence.keep(error=error)
+                raise
+    finally:
+        if folder.exists():
+            print(f"           evidence: {folder}")
+
+
+def soak(stage: Stage, names: Sequence[str], seed: int, seconds: float, kept: Path) -> int:
+    """Play and print; the number of violations. Their evidence goes into the folder `kept`."""
     began, samples, violations = time.monotonic(), 0, 0
     for number, name in enumerate(schedule(names, seed)):
         if number >= len(names) and time.monotonic() - began >= seconds:
             break
         print(f"{time.monotonic() - began:5.0f} s  {name}: ", end="", flush=True)
-        try:
-            verdict = stage.play(FAULTS[name])
-        except (TestbedError, AssertionError, OSError) as error:
-            print(f"FAILED: {error}")
-            violations += 1
-            verdict = stage.play(lambda _: None)  # raises in turn unless the cluster recovers
-        wrong = sorted(verdict.violations, key=lambda mistake: mistake.sample.sent)
-        lags = "".join(f"; {change} {lag_s:.2f} s" for change, lag_s in sorted(verdict.lags_s.items()))
-        print(f"{verdict.samples} answers, {len(wrong)} violations{lags}; load {os.getloadavg()[0]:.1f}")
-        for mistake in (*wrong[:_SHOWN], *wrong[_SHOWN:][-_SHOWN:]):
-            print(f"           {mistake}")
+        with evidence_in(kept / f"{number + 1}-{name}", stage) as evidence:
+            try:
+                verdict = stage.play(FAULTS[name])
+            except _FAILURES as error:
+                print(f"FAILED: {error}")
+                evidence.keep(error=error)
+                violations += 1
+                verdict = stage.play(lambda _: None)  # raises in turn unless the cluster recovers
+            wrong = sorted(verdict.violations, key=lambda mistake: mistake.sample.sent)
+            lags = "".join(f"; {change} {lag_s:.2f} s" for change, lag_s in sorted(verdict.lags_s.items()))
+            print(f"{verdict.samples} answers, {len(wrong)} violations{lags}; load {os.getloadavg()[0]:.1f}")
+            for mistake in (*wrong[:_SHOWN], *wrong[_SHOWN:][-_SHOWN:]):
+                print(f"           {mistake}")
+            if wrong:
+                evidence.keep(wrong)
         samples, violations = samples + verdict.samples, violations + len(wrong)
     took_s = time.monotonic() - began
-    stage.use_idle_connections()
+    with evidence_in(kept / "idle-connections", stage):
+        stage.use_idle_connections()
     print(f"{samples} answers, {violations} violations; connections that were idle for {took_s:.0f} s work")
     print(f"asking took {stage.probes.cpu_s / took_s:.0%} of one processor")
     return violations
@@ -80,15 +107,19 @@ def main() -> int:
     """The exit code."""
     args = arguments(sys.argv[1:])
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # so that the hosts are taken down
+    kept = Path(tempfile.mkdtemp(prefix="soak-network-"))
     try:
         with Testbed(f"soak-{os.getpid()}") as testbed:
             swarm = Swarm(testbed.up(_HOSTS, images=IMAGES, engine=args.engine))
             swarm.form()
             with Stage(testbed, swarm, LONG, args.seed) as stage:
-                return 1 if soak(stage, args.faults, args.seed, args.seconds) else 0
-    except (TestbedError, AssertionError, OSError) as error:
+                return 1 if soak(stage, args.faults, args.seed, args.seconds, kept) else 0
+    except _FAILURES as error:
         print(f"soak: {error}", file=sys.stderr)
         return 1
+    finally:
+        if not any(kept.iterdir()):
+            kept.rmdir()
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from math import inf
 from typing import NamedTuple, Self
 
 from swarm_api.client.access import Access, Endpoint
@@ -34,8 +35,8 @@ from testbed.process import ProcessRef
 from testbed.swarm import Document, Swarm
 from tests.network_faults import kernel
 from tests.network_faults.containers import LISTENS, Container, Containers
-from tests.network_faults.judge import Change, Outage, Route, Verdict, Way, judge, unreached
-from tests.network_faults.probes import TIMEOUT_S, Asker, Probe, Probes, result_of, socket_in
+from tests.network_faults.judge import Change, Mistake, Outage, Route, Sample, Verdict, Way, judge, unreached
+from tests.network_faults.probes import TIMEOUT_S, Asker, Probe, Probes, ends_of, result_of, socket_in
 
 IMAGES = ("busybox:local", "tools:local")
 WEB, CLIENT, ECHO = "web_web", "web_client", "web_echo"
@@ -132,6 +133,7 @@ class Stage:
         self._watched: Sequence[Watched] = ()
         self._present = {host: init_of(host) for host in swarm.hosts}
         self._outages: list[Outage] = []
+        self._open_outages: list[Outage] = []
         self._threads: list[Future[None]] = []
         self._idle: list[socket.socket] = []
         self._exit = contextlib.ExitStack()
@@ -170,10 +172,19 @@ class Stage:
         began = min(began, *(sample.sent for sample in samples))
         return judge(samples, self.containers.lives(began), outages, self.form.bounds_s)
 
+    def violations_so_far(self, samples: Sequence[Sample], since: float) -> list[Mistake]:
+        """Judge samples in the middle of a fault that began at `since`. What happens next may still excuse them."""
+        outages = [*self._open_outages, *self._outages]
+        return judge(samples, self.containers.lives(since), outages, self.form.bounds_s).violations
+
     def use_idle_connections(self) -> None:
         """The connections by virtual IP and published port that were opened at the start still work."""
         for connection in self._idle:
-            echo(connection, b"?")
+            ends = ends_of(connection)
+            try:
+                echo(connection, b"?")
+            except (AssertionError, OSError) as error:
+                raise AssertionError(f"the idle connection {ends} is lost: {error}") from error
 
     # -- for faults
 
@@ -232,11 +243,13 @@ class Stage:
     @contextlib.contextmanager
     def outage(self, change: Change, hosts: Collection[str] = (), services: Collection[str] = ()) -> Iterator[None]:
         """Excuse what happens meanwhile, and within the change's bound afterwards."""
-        since = time.monotonic()
+        begun = Outage(change, time.monotonic(), inf, hosts, services)
+        self._open_outages.append(begun)
         try:
             yield
         finally:
-            self._outages.append(Outage(change, since, time.monotonic(), hosts, services))
+            self._outages.append(Outage(change, begun.since, time.monotonic(), hosts, services))
+            self._open_outages.remove(begun)
 
     @contextlib.contextmanager
     def without(self, host: Host) -> Iterator[None]:
