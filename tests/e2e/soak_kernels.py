@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.timeout(7200), pytest.mark.parametrize("release", RELE
 
 _TESTS = (
     "test_connections.py",
+    "test_conntrack.py::test_only_the_connections_of_the_endpoint_are_cut",
     "test_encryption.py",
     "test_guard.py::test_only_nodes_send_into_an_overlay",
     "test_guard.py::test_only_the_tunnel_leads_into_an_encrypted_network",

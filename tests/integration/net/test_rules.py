@@ -286,17 +286,14 @@ def test_cutting_connections_spares_a_new_one_between_the_same_ports() -> None:
         with ExitStack() as stack:
             server = stack.enter_context(socket.create_server(("0.0.0.0", 80)))
             connect = partial(socket.create_connection, ("10.9.0.1", 8080), 30, ("10.9.0.1", 5000))
-
-            def reconnect_after_listing(_: object) -> bool:
-                stack.enter_context(connect())
-                return True
-
             table.apply(publish("10.128.1.2"))
             with connect() as old:
                 server.accept()[0].close()
                 assert not old.recv(1)
             table.apply(publish("10.128.1.3"))
-            conntrack._delete(IPV4, [socket.inet_aton("10.128.1.2")], reconnect_after_listing)
+            (listed,) = conntrack._candidates(IPV4, [socket.inet_aton("10.128.1.2")])
+            stack.enter_context(connect())
+            conntrack._delete(IPV4, [listed])
             assert "src=10.128.1.3 " in run(["conntrack", "-L"])
 
     alone(work)
