@@ -691,6 +691,7 @@ class SessionMessage(_message.Message):
     DIGESTS_FIELD_NUMBER: _builtins.int
     RESUMED_FIELD_NUMBER: _builtins.int
     REPORT_DELAY_FIELD_NUMBER: _builtins.int
+    UNAWAITED_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     term: _builtins.int
     full: _builtins.bool
@@ -699,6 +700,8 @@ class SessionMessage(_message.Message):
     """one more than the last message of this session; a gap: open a new session"""
     trusted_ca: _builtins.str
     """what NodeDescription.trusted_ca should be; a node that differs renews its certificate"""
+    unawaited: _builtins.bool
+    """No start or stop of a task waits for this message, so the node need not send a heartbeat early to confirm it."""
     @_builtins.property
     def heartbeat_period(self) -> _duration_pb2.Duration: ...
     @_builtins.property
@@ -750,10 +753,11 @@ class SessionMessage(_message.Message):
         digests: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         resumed: _abc.Iterable[_builtins.str] | None = ...,
         report_delay: _duration_pb2.Duration | None = ...,
+        unawaited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeat_period", b"heartbeat_period", "node", b"node", "report_delay", b"report_delay"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "digests", b"digests", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "report_delay", b"report_delay", "resumed", b"resumed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "digests", b"digests", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "report_delay", b"report_delay", "resumed", b"resumed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca", "unawaited", b"unawaited"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,8 +5,7 @@ import contextlib
 from swarm_api.kinds import CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, SECRET, SERVICE, TASK
 from swarm_api.objects_pb2 import Node, ObjectKind
 
-from swarm_manager.core.dispatch.affected import nodes_of_events, stops_serving
-from swarm_manager.core.dispatch.routes import nodes_with_other_routing
+from swarm_manager.core.dispatch.affected import audience_of
 from swarm_manager.core.state.diff import Event
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import DeniedError, TooOldError
@@ -30,11 +29,11 @@ class AssignmentNotifier:
             with contextlib.suppress(TooOldError):  # it fell behind: wake all nodes, and follow from now on
                 async for fresh in self._store.follow(before.index, about=_SENT_KINDS):
                     events = [event for batch in fresh for event in batch.events]
-                    urgent = [event for event in events if stops_serving(event)]
                     after = fresh[-1].snapshot
-                    self._sessions.wake(nodes_of_events(before, after, events))
-                    self._sessions.wake(nodes_of_events(before, after, urgent), urgent=True)
-                    self._sessions.wake(nodes_with_other_routing(before, after), urgent=True)
+                    audience = audience_of(before, after, events)
+                    self._sessions.wake(audience.urgent, urgent=True)
+                    self._sessions.wake(audience.awaited)
+                    self._sessions.inform(audience.unawaited)
                     for event in events:
                         self._follow_membership(event)
                     before = after

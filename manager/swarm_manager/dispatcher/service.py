@@ -169,7 +169,7 @@ class DispatcherRpcs:
                 yield message
                 if len(message) > _LARGE_MESSAGE_BYTES:  # each layer down to gRPC holds a message until the next one
                     session.sequence += 1
-                    empty = SessionMessage(session_id=session.id, term=term, sequence=session.sequence)
+                    empty = SessionMessage(session_id=session.id, term=term, sequence=session.sequence, unawaited=True)
                     message = empty.SerializeToString()
                     yield message
                 await session.wait_interval(*self._sessions.min_intervals_s)
@@ -194,10 +194,12 @@ class DispatcherRpcs:
             message.resumed.extend(sorted(before.parts))
         changed = assignments.differences.between(before, wanted)
         session.sent = wanted
-        has_news = message.full or bool(changed)
-        self._sessions.compared(session, has_changes=has_news)
-        if has_news:
+        has_changes = message.full or bool(changed)
+        if has_changes:
             message.digests.update(wanted.digests())
+        is_awaited = self._sessions.compared(session, has_changes=has_changes)
+        message.unawaited = not is_awaited
+        has_news = has_changes or is_awaited
         raft = self._store.raft
         spec = NodeSpec()
         spec.CopyFrom(node.spec)

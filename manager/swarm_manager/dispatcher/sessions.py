@@ -17,7 +17,8 @@ Theory of operation
     Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
     is started only when the nodes know it, and stopped only when none sends it connections any more (`wait_applied`,
     docs/internals/design.md#starts-and-stops).  That knowledge outlasts the session.
-    Its times come from `_steady_s`: their order counts.
+    Its times come from `_steady_s`: their order counts.  A confirmation costs more than its message, so news that
+    no task waits for (`inform`) leaves no node behind, and is confirmed by the next heartbeat that is due.
 
     Two daemons can run with one identity, after a disk was cloned.  The one that has the session keeps it, and the
     newcomer has to try again until one of two things is known.  Either the session ends or stays silent: then the
@@ -97,8 +98,9 @@ class NodeSession:
     load: NodeLoad | None = None
     load_at: float = -inf
     busy_tasks: tuple[str, ...] = ()  # they have left the node's proxy, but still have requests from it
-    unsent_since: float = inf  # when the first change came that has not been compared with `sent`
-    #: The sequence number of each message that the node has not applied, and when its first change came.
+    unsent_since: float = inf  # when the first awaited change came that has not been compared with `sent`
+    unconfirmed: int = 0  # the sequence number of the last message with changes, until the node has applied it
+    #: The sequence number of each awaited message that the node has not applied, and when its first change came.
     unapplied: deque[tuple[int, float]] = field(default_factory=lambda: deque(maxlen=_MAX_UNAPPLIED))
 
     @property
@@ -108,6 +110,8 @@ class NodeSession:
 
     def applied(self, sequence: int) -> None:
         """The node has applied all messages up to this one."""
+        if self.unconfirmed <= sequence:
+            self.unconfirmed = 0
         while self.unapplied and self.unapplied[0][0] <= sequence:
             self.unapplied.popleft()
             self.progress.set()
@@ -274,13 +278,26 @@ class Sessions:
                 if urgent:
                     session.urgent.set()
 
-    def compared(self, session: NodeSession, *, has_changes: bool) -> None:
-        """The node's assignments were compared with the latest state; its next message carries the changes, if any."""
+    def inform(self, node_ids: Iterable[str]) -> None:
+        """Have these nodes sent changes that no task waits for."""
+        for session in filter(None, map(self._sessions.get, node_ids)):
+            session.wake.set()
+
+    def compared(self, session: NodeSession, *, has_changes: bool) -> bool:
+        """The node's assignments were compared with the latest state; its next message carries the changes, if any.
+
+        Return whether that message is awaited. It is needed without changes too, if an unawaited one has carried them.
+        """
         if has_changes:
-            session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._steady_s())))
+            session.unconfirmed = session.sequence + 1
+        last_awaited = session.unapplied[-1][0] if session.unapplied else 0
+        is_awaited = session.unsent_since < inf and session.unconfirmed > last_awaited
+        if is_awaited:
+            session.unapplied.append((session.sequence + 1, session.unsent_since))
         else:
             session.progress.set()
         session.unsent_since = inf
+        return is_awaited
 
     async def wait_applied(self, node_ids: Iterable[str], max_lag_s: Callable[[str], float]) -> None:
         """Return when each node has applied all changes so far, or has been behind for its `max_lag_s`.
@@ -316,7 +333,8 @@ class Sessions:
         if session is None:
             raise RefusedError("It is not connected to the leader.")
         session.dials.append(order)
-        self.wake([node_id], urgent=True)
+        session.wake.set()
+        session.urgent.set()
 
     def wake_all(self) -> None:
         """Have all nodes sent what has changed for them."""

@@ -48,6 +48,7 @@ class AssignmentSet:
         self.generation = 0
         self.confirmed = False  # a leader has sent the complete set since this process started
         self.received = Position()
+        self.awaited = Position()  # the last message whose confirmation the leader may wait for
         self.programmed = Position()  # up to which the node's networking has applied them
         self.proxied: Position | None = None  # up to which the node's proxy has applied them; None: it has none
         self.busy_tasks: frozenset[str] = frozenset()  # they have left the proxy, but still have requests from it
@@ -67,6 +68,8 @@ class AssignmentSet:
             return Verdict.GAP
         self.term = message.term
         self.received = Position(message.session_id, message.sequence)
+        if not message.unawaited:
+            self.awaited = self.received
         keys = (*(item.key for item in message.set), *message.removed)
         if message.full or any(key in self.items and self.items[key].endpoint.serving for key in keys):
             self._must_store = self.received

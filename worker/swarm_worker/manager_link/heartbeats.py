@@ -6,7 +6,8 @@ node asks another manager before it leaves: the others know from Raft whether th
 another leader the session is kept.  A broken connection ends it sooner, through the channel's keepalive: the kernel of
 a slow leader still acknowledges what it is sent.
 
-A heartbeat also says which message the node has applied.  Tasks wait for that before they start, so it goes out early.
+A heartbeat also says which message the node has applied.  Tasks wait for that before they start, so it goes out early,
+unless the leader has said that none does.
 """
 
 import asyncio
@@ -94,7 +95,7 @@ class Heartbeats:
             self._call: Call = stub.Heartbeat()  # type: ignore[call-arg]  # requests are written one by one
 
     async def _wait(self, period_s: float) -> None:
-        """Return after `period_s`, or when the node has applied more than the leader knows."""
+        """Return after `period_s`, or when the node has applied something that the leader waits for."""
         if period_s > _MAX_CONFIRMED_PERIOD_S and self._contact.is_needed():
             period_s = _MAX_CONFIRMED_PERIOD_S
         with contextlib.suppress(TimeoutError):
@@ -104,7 +105,8 @@ class Heartbeats:
                     await self._has_applied.wait()
 
     def _has_news(self) -> bool:
-        is_further = self._assignments.applied_in(self._session_id) > self._sent_sequence
+        applied = self._assignments.applied_in(self._session_id)
+        is_further = min(applied, self._assignments.awaited.sequence) > self._sent_sequence
         return is_further or self._assignments.busy_tasks != self._sent_busy_tasks
 
     async def _exchange(self, stub: "DispatcherAsyncStub", timeout_s: float) -> HeartbeatResponse:

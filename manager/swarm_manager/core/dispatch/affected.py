@@ -1,6 +1,7 @@
 """The nodes that a commit concerns: those whose assignments may differ after it."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.node_claims import machine_hostname
@@ -22,6 +23,7 @@ from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdra
 from swarm_manager.core.dispatch.task_part import as_sent, is_kept
 from swarm_manager.core.floating.holders import floating_addresses
 from swarm_manager.core.routes.nodes import is_routing
+from swarm_manager.core.routes.targets import host_endpoints
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import (
     data_references,
@@ -35,13 +37,47 @@ from swarm_manager.core.state.objects import (
 from swarm_manager.core.state.snapshot import View
 
 
+class Audience(NamedTuple):
+    """The nodes whose assignments may differ between two snapshots, by how much their news matters.
+
+    All nodes share the ingress network and the routes, so news of these costs the most. No start waits for it, because
+    a task only answers there. A stop waits for all that was sent before, so it needs no earlier confirmation.
+    """
+
+    urgent: set[str]  # a task leaves their load balancing
+    awaited: set[str]  # a task may wait until they confirm
+    unawaited: set[str]
+
+
 def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
     """The nodes whose assignments may differ between two snapshots; some of them may turn out the same."""
-    return nodes_with_other_routing(old, new) | nodes_of_events(old, new, events)
+    return set().union(*audience_of(old, new, list(events)))
 
 
-def nodes_of_events(old: View, new: View, events: Iterable[Event]) -> set[str]:
-    """Return the affected nodes, apart from those that only get other routes."""
+def audience_of(old: View, new: View, events: Sequence[Event]) -> Audience:
+    """Return the nodes that these events concern. A node may be in several groups."""
+    nodes, networks = _concerned(old, new, events)
+    ingress = networks & _ingress_ids(new)
+    stopping_nodes, stopping_networks = _concerned(old, new, filter(stops_serving, events))
+    urgent = stopping_nodes | _recipients_of(old, new, stopping_networks)
+    routing = nodes_with_other_routing(old, new)
+    if routing and (urgent or host_endpoints(old) != host_endpoints(new)):
+        urgent |= routing
+    awaited = nodes | _recipients_of(old, new, networks - ingress)
+    return Audience(urgent, awaited, unawaited=routing | _recipients_of(old, new, ingress))
+
+
+def _ingress_ids(view: View) -> set[str]:
+    ingress = view.ingress_network()
+    return set() if ingress is None else {ingress.id}
+
+
+def _recipients_of(old: View, new: View, network_ids: set[str]) -> set[str]:
+    return set().union(*(_recipients(view, key) for key in network_ids for view in (old, new))) - {""}
+
+
+def _concerned(old: View, new: View, events: Iterable[Event]) -> tuple[set[str], set[str]]:
+    """Return the nodes whose own assignments the events may change, and the networks."""
     nodes: set[str] = set()
     networks: set[str] = set()
     files: set[str] = set()
@@ -74,10 +110,8 @@ def nodes_of_events(old: View, new: View, events: Iterable[Event]) -> set[str]:
             files.add(event.id)
     if files:
         nodes |= _nodes_with_files(new, files)
-    for network_id in networks:
-        nodes |= _recipients(old, network_id) | _recipients(new, network_id)
     nodes.discard("")
-    return nodes
+    return nodes, networks
 
 
 def stops_serving(event: Event) -> bool:
