@@ -8,7 +8,7 @@ Theory of operation
     A change that concerns every node costs one message per node.  When a thousand nodes join, that would make a
     million messages.  So a node that has been left alone for a while is sent news at once, and the next news only
     after an interval, which grows with the number of nodes (`min_intervals_s`).  Urgent news ends the interval early:
-    other nodes must learn that a task is about to stop before it does.
+    other nodes must learn that a task is about to stop before it does.  Minor news waits for a message to join.
 
     A node's silence counts only while this event loop was able to hear it.  A loop that runs late (frozen, starved or
     overloaded) has unread heartbeats, so the time by which it was late is subtracted (`tick`).  What follows from
@@ -56,6 +56,7 @@ from swarm_manager.errors import (
 _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the reports that it causes
 _MAX_INTERVAL_S = 2.0
 _URGENT_SHARE = 0.25  # workers rely on others hearing within a second that a task is about to stop
+_MINOR_INTERVALS = 2
 _FEW_NODES = 10  # that are sent everything at once
 _MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms none
 _MAX_LOAD_AGE_S = 4 * LOAD_PERIOD_S
@@ -88,6 +89,7 @@ class NodeSession:
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     urgent: asyncio.Event = field(default_factory=asyncio.Event)  # the reason to wake does not wait for the interval
     progress: asyncio.Event = field(default_factory=asyncio.Event)  # the node has applied another message
+    later: asyncio.TimerHandle | None = None  # sets `wake` for minor news
     sequence: int = 0
     sent: NodeAssignments | None = None  # None: nothing yet
     sent_node: NodeSpec | None = None
@@ -283,11 +285,22 @@ class Sessions:
         for session in filter(None, map(self._sessions.get, node_ids)):
             session.wake.set()
 
+    def inform_later(self, node_ids: Iterable[str]) -> None:
+        """Have these nodes sent minor changes: with their next message, or else after a few intervals."""
+        _, interval_s = self.min_intervals_s
+        loop = asyncio.get_running_loop()
+        for session in filter(None, map(self._sessions.get, node_ids)):
+            if session.later is None:
+                session.later = loop.call_later(_MINOR_INTERVALS * interval_s, session.wake.set)
+
     def compared(self, session: NodeSession, *, has_changes: bool) -> bool:
         """The node's assignments were compared with the latest state; its next message carries the changes, if any.
 
         Return whether that message is awaited. It is needed without changes too, if an unawaited one has carried them.
         """
+        if session.later is not None:
+            session.later.cancel()
+            session.later = None
         if has_changes:
             session.unconfirmed = session.sequence + 1
         last_awaited = session.unapplied[-1][0] if session.unapplied else 0

@@ -1,6 +1,7 @@
 """The nodes that a commit concerns: those whose assignments may differ after it."""
 
 from collections.abc import Iterable, Sequence
+from itertools import filterfalse
 from typing import NamedTuple
 
 from swarm_api.images.registry_logins import REGISTRY_LABEL
@@ -47,6 +48,7 @@ class Audience(NamedTuple):
     urgent: set[str]  # a task leaves their load balancing
     awaited: set[str]  # a task may wait until they confirm
     unawaited: set[str]
+    minor: set[str]  # a task that gets no traffic enters or leaves the ingress network
 
 
 def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
@@ -56,15 +58,26 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
 
 def audience_of(old: View, new: View, events: Sequence[Event]) -> Audience:
     """Return the nodes that these events concern. A node may be in several groups."""
-    nodes, networks = _concerned(old, new, events)
-    ingress = networks & _ingress_ids(new)
+    nodes, networks = _concerned(old, new, filterfalse(_is_out_of_traffic, events))
+    idle_nodes, idle_networks = _concerned(old, new, filter(_is_out_of_traffic, events))
+    ingress = _ingress_ids(new)
     stopping_nodes, stopping_networks = _concerned(old, new, filter(stops_serving, events))
     urgent = stopping_nodes | _recipients_of(old, new, stopping_networks)
     routing = nodes_with_other_routing(old, new)
     if routing and (urgent or host_endpoints(old) != host_endpoints(new)):
         urgent |= routing
-    awaited = nodes | _recipients_of(old, new, networks - ingress)
-    return Audience(urgent, awaited, unawaited=routing | _recipients_of(old, new, ingress))
+    return Audience(
+        urgent,
+        awaited=nodes | idle_nodes | _recipients_of(old, new, (networks | idle_networks) - ingress),
+        unawaited=routing | _recipients_of(old, new, networks & ingress),
+        minor=_recipients_of(old, new, idle_networks & ingress),
+    )
+
+
+def _is_out_of_traffic(event: Event) -> bool:
+    """Say whether the event is about a task that serves neither before nor after it."""
+    tasks = [task for task in (event.old, event.new) if isinstance(task, Task)]
+    return bool(tasks) and not any(map(is_serving, tasks))
 
 
 def _ingress_ids(view: View) -> set[str]:
