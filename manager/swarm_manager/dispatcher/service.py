@@ -17,6 +17,7 @@ from swarm_api.dispatcher_pb2 import (
     DialNodeResponse,
     HeartbeatRequest,
     HeartbeatResponse,
+    ManagerPeer,
     ReportCopyRequest,
     ReportCopyResponse,
     SessionMessage,
@@ -43,6 +44,7 @@ from swarm_manager.core.cluster.machine_copies import silence_before_takeover_s,
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.impact import cost_of_leaving
+from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
@@ -89,6 +91,10 @@ def _refuse_later_term(nodes_term: int, own_term: int) -> None:
         )
 
 
+def _trusted_ca(snapshot: Snapshot) -> str:
+    return "" if snapshot.cluster is None else trust_digest(trusted(snapshot.cluster.root_ca))
+
+
 @dataclass(frozen=True, slots=True)
 class AssignmentCache:
     """The assignments of all nodes in a snapshot, shared by the sessions until there is a newer one."""
@@ -112,6 +118,8 @@ class DispatcherRpcs:
         self._admission = SessionAdmission(store)
         self._sending = asyncio.Semaphore(_MESSAGES_AT_ONCE)
         self._cache: AssignmentCache | None = None
+        self._trusted_ca: Memo[str] = Memo()
+        self._managers: Memo[list[ManagerPeer]] = Memo()
 
     async def Session(self, request: SessionRequest) -> AsyncIterator[bytes]:
         """Register the caller's node, then stream its assignments until either side ends the session."""
@@ -207,11 +215,11 @@ class DispatcherRpcs:
         if session.sent_node != spec:
             session.sent_node, has_news = spec, True
             message.node.CopyFrom(spec)
-        trusted_ca = "" if snapshot.cluster is None else trust_digest(trusted(snapshot.cluster.root_ca))
+        trusted_ca = self._trusted_ca.get((snapshot.cluster,), lambda: _trusted_ca(snapshot))
         if session.sent_trusted_ca != trusted_ca:
             session.sent_trusted_ca, has_news = trusted_ca, True
             message.trusted_ca = trusted_ca
-        managers = peers(raft)
+        managers = self._managers.get((raft,), lambda: peers(raft))
         if session.sent_managers != managers:
             session.sent_managers, has_news = managers, True
             message.managers.extend(managers)

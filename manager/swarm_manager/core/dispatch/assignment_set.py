@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property
+from itertools import filterfalse
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
@@ -153,8 +154,10 @@ class Differences:
 
 
 def _compared(old: Part, new: Part) -> _Difference:
-    removed = sorted(old.pieces.keys() - new.pieces.keys())
+    if old is new:
+        return _Difference({}, {})
+    removed = sorted(filterfalse(new.pieces.__contains__, old.pieces))
     return _Difference(
-        dict(sorted(new.pieces.items() - old.pieces.items())),
+        dict(sorted(filterfalse(old.pieces.items().__contains__, new.pieces.items()))),
         {key: SessionMessage(removed=[key]).SerializeToString() for key in removed},
     )

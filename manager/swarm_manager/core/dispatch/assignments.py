@@ -98,11 +98,12 @@ class Assignments:
             self._latest[network_id] = network_part(view, view.networks[network_id], self._latest.get(network_id))
             self._shared[network_id] = self._latest[network_id].part
         shared = {network_id: self._shared[network_id] for network_id in joined.gateway_keys}
-        own = {**tasks.part.pieces, **joined.part.pieces, **{item.key: piece_of(item) for item in items}}
+        pieces = {**tasks.part.pieces, **joined.part.pieces, **{item.key: piece_of(item) for item in items}}
+        own = before.own if pieces and pieces == before.own.pieces else Part(pieces)  # it keeps its digest
         routing = {name: part for name, part in self._routing.items() if part.pieces}
         if routing and is_routing(view, node_id):
             shared.update(routing)
-        return NodeAssignments(Part(own), shared, frozenset(joined.gateway_keys.values()), tasks, joined)
+        return NodeAssignments(own, shared, frozenset(joined.gateway_keys.values()), tasks, joined)
 
     def recognized(self, wanted: NodeAssignments, digests: Mapping[str, bytes]) -> NodeAssignments:
         """What a returning node holds of the parts that it should have, as far as its digests tell.
@@ -150,6 +151,8 @@ def _memberships(view: View, node_id: str, network_ids: frozenset[str], before: 
         before = Memberships()
     networks = {key: view.networks[key] for key in network_ids if key in view.networks}
     changed = differing_keys(before.networks, networks)
+    if before.settings and not changed:
+        return before
     items: dict[str, Assignment | None] = {}
     gateway_keys = {network_id: key for network_id, key in before.gateway_keys.items() if network_id not in changed}
     for network_id in changed:
