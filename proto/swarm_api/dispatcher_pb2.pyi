@@ -701,7 +701,9 @@ class SessionMessage(_message.Message):
     trusted_ca: _builtins.str
     """what NodeDescription.trusted_ca should be; a node that differs renews its certificate"""
     unawaited: _builtins.bool
-    """No start or stop of a task waits for this message, so the node need not send a heartbeat early to confirm it."""
+    """No start or stop of a task waits for this message, so the node need not send a heartbeat early to confirm it.
+    A later message without this flag asks for that, even if it has no changes.
+    """
     @_builtins.property
     def heartbeat_period(self) -> _duration_pb2.Duration: ...
     @_builtins.property

@@ -296,7 +296,8 @@ class Sessions:
     def compared(self, session: NodeSession, *, has_changes: bool) -> bool:
         """The node's assignments were compared with the latest state; its next message carries the changes, if any.
 
-        Return whether that message is awaited. It is needed without changes too, if an unawaited one has carried them.
+        Return whether that message is awaited. If an unawaited one has carried the changes, it is sent without any,
+        and asks the node to confirm that one: a node counts only messages with changes as applied.
         """
         if session.later is not None:
             session.later.cancel()
@@ -306,7 +307,7 @@ class Sessions:
         last_awaited = session.unapplied[-1][0] if session.unapplied else 0
         is_awaited = session.unsent_since < inf and session.unconfirmed > last_awaited
         if is_awaited:
-            session.unapplied.append((session.sequence + 1, session.unsent_since))
+            session.unapplied.append((session.unconfirmed, session.unsent_since))
         else:
             session.progress.set()
         session.unsent_since = inf

@@ -237,6 +237,37 @@ async def test_a_node_is_waited_for_until_it_has_applied_what_concerns_it(sessio
     assert not await is_waited_for(sessions)
 
 
+def confirmed_session(sessions):
+    session = sessions.open("n1", 1)
+    sessions.compared(session, has_changes=True)
+    session.sequence = 1
+    session.applied(1)
+    return session
+
+
+async def test_unawaited_news_holds_no_one_up_until_a_task_depends_on_it(sessions):
+    session = confirmed_session(sessions)
+    sessions.inform(["n1"])
+    assert session.wake.is_set()
+    assert not sessions.compared(session, has_changes=True)
+    session.sequence = 2
+    assert not await is_waited_for(sessions)
+    sessions.wake(["n1"])
+    assert sessions.compared(session, has_changes=False), "the last message may have carried this change"
+    assert await is_waited_for(sessions)
+    session.applied(2)
+    assert not await is_waited_for(sessions)
+
+
+async def test_minor_news_is_sent_also_if_no_other_follows(sessions):
+    session = confirmed_session(sessions)
+    for _ in range(2):
+        session.wake.clear()
+        sessions.inform_later(["n1"])
+        await asyncio.wait_for(session.wake.wait(), 10)
+        sessions.compared(session, has_changes=True)
+
+
 async def test_a_node_that_is_down_or_far_behind_holds_no_one_up(sessions: Sessions, clock: Clock) -> None:
     sessions.open("n1", 1)
     assert not await is_waited_for(sessions, is_up=False)

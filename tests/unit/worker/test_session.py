@@ -507,3 +507,15 @@ async def test_what_was_applied_is_sent_before_a_heartbeat_is_due(
         leader.messages.put_nowait(SessionMessage(sequence=2, set=[assigned(make_task())]))
         await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING and leader.applied_sequence == 2)
         assert leader.heartbeats == 2
+
+
+async def test_an_unawaited_message_is_confirmed_when_an_empty_one_asks_for_it(tmp_path):
+    leader = FakeLeader()
+    leader.heartbeat_period_ms = 3_600_000
+    async with served(leader) as address, node(tmp_path, address):
+        await leader.until(lambda: leader.applied_sequence == 1)
+        leader.messages.put_nowait(SessionMessage(sequence=2, set=[assigned(make_task())], unawaited=True))
+        await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING)
+        assert leader.heartbeats == 1
+        leader.messages.put_nowait(SessionMessage(sequence=3))
+        await leader.until(lambda: leader.applied_sequence >= 2)

@@ -337,6 +337,7 @@ class Session:
         if verdict is Verdict.GAP:
             raise SessionError("a message of the session was missed")
         self._on_assignments()
+        self._agent.has_applied.set()  # the leader may now await what was applied earlier
         if message.managers:
             self._managers = tuple(peer.address for peer in message.managers)
             self._on_managers(self._managers)
