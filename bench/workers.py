@@ -46,7 +46,7 @@ from testbed.process import cpu_seconds, resident_bytes
 from tests.integration.manager.processes import ManagerProcess
 
 JOIN_S, CREATE_S, SETTLE_S = 360.0, 240.0, 5.0
-QUIET_S = 3.0  # longer than the leader holds back news for a node
+QUIET_S = 4.0  # longer than the leader of 500 nodes holds back news
 REPLACED_TASKS = 5
 SERVICES_OF_NETWORK, SERVICES_OF_ROUTE = 3, 9
 CREATE_LIMIT = (Limit("worst", 60.0),)

@@ -34,7 +34,7 @@ class AssignmentNotifier:
                     self._sessions.wake(audience.urgent, urgent=True)
                     self._sessions.wake(audience.awaited)
                     self._sessions.inform(audience.unawaited)
-                    self._sessions.inform_later(audience.minor)
+                    self._sessions.inform(audience.minor, minor=True)
                     for event in events:
                         self._follow_membership(event)
                     before = after

@@ -8,7 +8,7 @@ Theory of operation
     A change that concerns every node costs one message per node.  When a thousand nodes join, that would make a
     million messages.  So a node that has been left alone for a while is sent news at once, and the next news only
     after an interval, which grows with the number of nodes (`min_intervals_s`).  Urgent news ends the interval early:
-    other nodes must learn that a task is about to stop before it does.  Minor news waits for a message to join.
+    other nodes must learn that a task is about to stop before it does.  News that no task waits for comes more rarely.
 
     A node's silence counts only while this event loop was able to hear it.  A loop that runs late (frozen, starved or
     overloaded) has unread heartbeats, so the time by which it was late is subtracted (`tick`).  What follows from
@@ -56,7 +56,7 @@ from swarm_manager.errors import (
 _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the reports that it causes
 _MAX_INTERVAL_S = 2.0
 _URGENT_SHARE = 0.25  # workers rely on others hearing within a second that a task is about to stop
-_MINOR_INTERVALS = 2
+_UNAWAITED_INTERVALS = 3
 _FEW_NODES = 10  # that are sent everything at once
 _MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms none
 _MAX_LOAD_AGE_S = 4 * LOAD_PERIOD_S
@@ -89,7 +89,8 @@ class NodeSession:
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     urgent: asyncio.Event = field(default_factory=asyncio.Event)  # the reason to wake does not wait for the interval
     progress: asyncio.Event = field(default_factory=asyncio.Event)  # the node has applied another message
-    later: asyncio.TimerHandle | None = None  # sets `wake` for minor news
+    later: asyncio.TimerHandle | None = None  # sets `wake` for unawaited news
+    inform_at: float = -inf  # the latest time that was planned for such news, on the loop's clock
     sequence: int = 0
     sent: NodeAssignments | None = None  # None: nothing yet
     sent_node: NodeSpec | None = None
@@ -117,6 +118,18 @@ class NodeSession:
         while self.unapplied and self.unapplied[0][0] <= sequence:
             self.unapplied.popleft()
             self.progress.set()
+
+    def wake_by(self, when: float) -> None:
+        """Set `wake` at this time of the loop at the latest."""
+        if self.later is None or when < self.later.when():
+            self.cancel_later()
+            self.later = asyncio.get_running_loop().call_at(when, self.wake.set)
+
+    def cancel_later(self) -> None:
+        """Cancel what `wake_by` has planned."""
+        if self.later is not None:
+            self.later.cancel()
+            self.later = None
 
     def end(self, reason: ManagerError) -> None:
         """End the stream with this reason."""
@@ -280,18 +293,17 @@ class Sessions:
                 if urgent:
                     session.urgent.set()
 
-    def inform(self, node_ids: Iterable[str]) -> None:
-        """Have these nodes sent changes that no task waits for."""
-        for session in filter(None, map(self._sessions.get, node_ids)):
-            session.wake.set()
+    def inform(self, node_ids: Iterable[str], *, minor: bool = False) -> None:
+        """Have these nodes sent changes that no task waits for: with their next message, or else in one of their own.
 
-    def inform_later(self, node_ids: Iterable[str]) -> None:
-        """Have these nodes sent minor changes: with their next message, or else after a few intervals."""
-        _, interval_s = self.min_intervals_s
-        loop = asyncio.get_running_loop()
+        Those are a few intervals apart, and minor changes wait that long in any case.
+        """
+        loop, (_, interval_s) = asyncio.get_running_loop(), self.min_intervals_s
+        now, pause_s = loop.time(), _UNAWAITED_INTERVALS * interval_s
         for session in filter(None, map(self._sessions.get, node_ids)):
-            if session.later is None:
-                session.later = loop.call_later(_MINOR_INTERVALS * interval_s, session.wake.set)
+            if not minor and session.inform_at < now:
+                session.inform_at = max(now, session.inform_at + pause_s)
+            session.wake_by(now + pause_s if minor else session.inform_at)
 
     def compared(self, session: NodeSession, *, has_changes: bool) -> bool:
         """The node's assignments were compared with the latest state; its next message carries the changes, if any.
@@ -299,9 +311,7 @@ class Sessions:
         Return whether that message is awaited. If an unawaited one has carried the changes, it is sent without any,
         and asks the node to confirm that one: a node counts only messages with changes as applied.
         """
-        if session.later is not None:
-            session.later.cancel()
-            session.later = None
+        session.cancel_later()
         if has_changes:
             session.unconfirmed = session.sequence + 1
         last_awaited = session.unapplied[-1][0] if session.unapplied else 0

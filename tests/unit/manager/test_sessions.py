@@ -248,7 +248,7 @@ def confirmed_session(sessions):
 async def test_unawaited_news_holds_no_one_up_until_a_task_depends_on_it(sessions):
     session = confirmed_session(sessions)
     sessions.inform(["n1"])
-    assert session.wake.is_set()
+    await asyncio.wait_for(session.wake.wait(), 10)
     assert not sessions.compared(session, has_changes=True)
     session.sequence = 2
     assert not await is_waited_for(sessions)
@@ -259,11 +259,26 @@ async def test_unawaited_news_holds_no_one_up_until_a_task_depends_on_it(session
     assert not await is_waited_for(sessions)
 
 
+async def test_in_a_large_cluster_only_the_first_unawaited_news_goes_out_at_once(sessions):
+    for number in range(2, 1000):
+        sessions.open(f"n{number}", 1)
+    session = confirmed_session(sessions)
+    sessions.inform(["n1"], minor=True)
+    minor_at = session.later.when()
+    sessions.inform(["n1"])
+    assert session.later.when() < minor_at
+    await asyncio.wait_for(session.wake.wait(), 10)
+    sessions.compared(session, has_changes=True)
+    first_at = session.inform_at
+    sessions.inform(["n1"])
+    assert session.later.when() > first_at + sessions.min_intervals_s[1]
+
+
 async def test_minor_news_is_sent_also_if_no_other_follows(sessions):
     session = confirmed_session(sessions)
     for _ in range(2):
         session.wake.clear()
-        sessions.inform_later(["n1"])
+        sessions.inform(["n1"], minor=True)
         await asyncio.wait_for(session.wake.wait(), 10)
         sessions.compared(session, has_changes=True)
 
