@@ -5,7 +5,7 @@ Each worker joins with a token, opens a session of its own over a connection of 
 STARTING, and after `start_s` as RUNNING, as a worker does whose engine takes that long; what it is to stop, it
 reports as stopped.  Like a worker, it waits for the other nodes before a task with a network starts or stops, and
 repeats all statuses in a session that was not resumed.  It drops what all nodes of a network are sent: a copy for
-each worker would fill the machine's memory.
+each worker would fill the machine's memory.  Asked to probe the targets of routes, it says that it has reached them.
 
 The parent writes a `Wanted` as one line of JSON to stdin, later the number of workers that are to fall silent;
 a line of JSON (`Standing`) comes back whenever something changed.  The process ends with its stdin.
@@ -19,7 +19,7 @@ import os
 import random
 import sys
 import time
-from collections.abc import Coroutine, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterable
 from dataclasses import asdict, dataclass, replace
 from itertools import takewhile
 from pathlib import Path
@@ -33,6 +33,7 @@ from swarm_api.client.manager_channel import is_retried
 from swarm_api.defaults import LOAD_PERIOD_S, MAX_DRAIN_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage, TaskReport
 from swarm_api.ids import new_id
+from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
 from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.security import identity
@@ -41,10 +42,12 @@ from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
 from swarm_worker.core.reports import PendingReports
+from swarm_worker.errors import CallError
 from swarm_worker.manager_link.barrier import Barrier
-from swarm_worker.manager_link.channels import ChannelPool, open_session_channel
+from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
 from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.session import Session
+from swarm_worker.manager_link.tunnels import Tunnels
 
 if TYPE_CHECKING:
     from swarm_api.ca_pb2_grpc import CaAsyncStub
@@ -233,6 +236,14 @@ def _without_shared_items(message: SessionMessage) -> SessionMessage:
     return SessionMessage.FromString(message.SerializeToString())
 
 
+async def _answer(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """Answer a call of the leader; a probe makes no connection."""
+    if rpc != "ProbeRoutes":
+        raise CallError(grpc.StatusCode.UNIMPLEMENTED, "A simulated worker has no engine.")
+    targets = ProbeRoutesRequest.FromString(await anext(requests)).targets
+    yield ProbeRoutesResponse(outcomes=[ProbeRoutesResponse.OUTCOME_REACHED] * len(targets)).SerializeToString()
+
+
 class _Crew:
     """The workers of this process."""
 
@@ -271,6 +282,7 @@ class _Crew:
             node_address="127.0.0.1",
             on_managers=lambda _: None,
             on_node=lambda _: None,
+            on_dial=Tunnels(lambda address: open_tunnel_channel(address, own), _answer).dial,
             load=worker.load,
         )
         self._workers[asyncio.create_task(session.run())] = worker, session
