@@ -31,7 +31,8 @@ def cluster_ports(view: View) -> dict[str, str]:
     """The ports that no service may publish, by `port_key`, and what each is for."""
     found = {f"tcp/{_SSH_PORT}": "for ssh"}
     found |= {f"{protocol}/{_DNS_PORT}": "for the DNS queries of containers" for protocol in ("tcp", "udp")}
-    for port in {API_PORT, *map(_api_port, view.nodes.values())}:
+    managers = (node for node in view.nodes.values() if node.manager_address)
+    for port in {API_PORT, *map(_api_port, managers)}:
         found[f"tcp/{port}"] = "for the managers' API"
         found[f"tcp/{port + RAFT_PORT_OFFSET}"] = "for Raft between the managers"
     found[f"tcp/{TRANSFER_PORT}"] = "for images and volumes between the nodes"
@@ -46,7 +47,7 @@ def cluster_ports(view: View) -> dict[str, str]:
 def _api_port(node: Node) -> int:
     try:
         return split_address(node.manager_address)[1]
-    except AddressError:  # a worker has none
+    except AddressError:
         return API_PORT
 
 

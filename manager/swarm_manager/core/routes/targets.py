@@ -69,6 +69,8 @@ def host_endpoints(view: View) -> dict[str, EndpointAssignment]:
 
 
 def _host_endpoints(view: View, routes: list[EffectiveRoute]) -> dict[str, EndpointAssignment]:
+    if not routes:  # the reserved ports take a look at every node
+        return {}
     # A task may have another port than its route: that of its image, or one from before an update.
     special, reserved = special_targets(view), reserved_ports(view)
     left_out = {
