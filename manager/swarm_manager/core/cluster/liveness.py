@@ -87,6 +87,7 @@ class Liveness:
         self._latecomers: dict[str, _Delay] = {}
         self._crowd_extra_s: dict[str, float] = {}
         self._next_wave_s = began_s
+        self._wave: set[str] = set()
         self._roster = _Roster({})
 
     def heard(self, node_id: str, now_s: float) -> None:
@@ -195,9 +196,12 @@ class Liveness:
     def _given_up(self, view: View, silent: list[Node], now: Timestamp, now_s: float) -> list[Node]:
         """The nodes that are down and whose tasks wait no longer; of those lost in a crowd, one wave at a time."""
         due = [node for node in silent if node.status.state == NODE_STATE_DOWN and not absence.is_excused(node, now)]
-        wave = mass_silence.next_wave(view, due) if now_s >= self._next_wave_s else []
-        if wave:
+        if now_s >= self._next_wave_s:
+            self._wave.clear()
+        wave = mass_silence.next_wave(view, due, self._wave)
+        if wave and not self._wave:
             self._next_wave_s = now_s + mass_silence.WAVE_INTERVAL_S
+        self._wave.update(node.id for node in wave)
         return [*wave, *(node for node in due if not is_held(node))]
 
 

@@ -39,10 +39,14 @@ def must_hold(view: View, missing: Collection[str], now: Timestamp) -> bool:
     return are_many(view, len(missing) + just_lost)
 
 
-def next_wave(view: View, due: Iterable[Node]) -> list[Node]:
-    """The held nodes whose tasks are replaced next: those that have waited longest."""
-    held = sorted(filter(is_held, due), key=lambda node: (ns(node.status.since), node.id))
-    return held[: ceil(_WAVE_SHARE * len(view.nodes))]
+def next_wave(view: View, due: Iterable[Node], taken: Collection[str]) -> list[Node]:
+    """The held nodes that join those which the wave has `taken`: those that have waited longest.
+
+    A wave stays open until it is full, because nodes that were lost together are noticed a moment apart.
+    """
+    held = (node for node in due if is_held(node) and node.id not in taken)
+    room = max(0, ceil(_WAVE_SHARE * len(view.nodes)) - len(taken))
+    return sorted(held, key=lambda node: (ns(node.status.since), node.id))[:room]
 
 
 def about_held_nodes(view: View) -> Iterator[str]:
