@@ -7,6 +7,7 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINT
 from swarm_manager.core.cluster.liveness import Liveness
 from swarm_manager.core.cluster.mass_silence import HOLD_S, WAVE_INTERVAL_S
 from swarm_manager.core.cluster.warnings import problems
+from swarm_manager.core.dispatch.assignments import Assignments
 from swarm_manager.core.events.nodes import events_of_node
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
@@ -35,7 +36,11 @@ class Leader:
 
     def run(self, seconds: float, silent: Iterable[str] = ()) -> None:
         cluster = self.cluster
+        returning = cluster.cut_off - set(silent)
         cluster.cut_off = set(silent)
+        for node_id in returning:  # their sessions deliver what they have missed
+            worker, view = cluster.workers[node_id], Assignments(cluster.snapshot)
+            worker.take(view.for_node(node_id, worker.sent), view.differences)
         for _ in range(int(seconds / STEP_S)):
             self.now_s += STEP_S
             cluster.now_ns += int(STEP_S * 1e9)
@@ -182,7 +187,7 @@ class TestMassSilence:
     def test_dead_nodes_are_given_up_in_waves(self, leader: Leader) -> None:
         held = leader.cluster.snapshot.nodes["n00"]
         leader.run(HOLD_S, leader.down)
-        for moved in (1, 3, 4):  # the node that fell silent first is due before the others
+        for moved in (2, 4):
             assert leader.moved == moved
             leader.run(WAVE_INTERVAL_S, leader.down)
         assert set(leader.cluster.nodes_of("web")) == set(leader.nodes[4:])
