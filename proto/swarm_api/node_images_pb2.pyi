@@ -89,6 +89,63 @@ class KeepImageRequest(_message.Message):
 Global___KeepImageRequest: _TypeAlias = KeepImageRequest  # noqa: Y015
 
 @_typing.final
+class ConfirmImageRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    REGISTRY_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """pinned to a digest"""
+    @_builtins.property
+    def registry(self) -> _types_pb2.RegistrySources:
+        """empty: answer only from memory"""
+
+    @_builtins.property
+    def platform(self) -> _types_pb2.Platform:
+        """the node's"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        registry: _types_pb2.RegistrySources | None = ...,
+        platform: _types_pb2.Platform | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "registry", b"registry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "platform", b"platform", "registry", b"registry"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConfirmImageRequest: _TypeAlias = ConfirmImageRequest  # noqa: Y015
+
+@_typing.final
+class ConfirmImageResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_KNOWN_FIELD_NUMBER: _builtins.int
+    IDS_FIELD_NUMBER: _builtins.int
+    is_known: _builtins.bool
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """one for each variant of the platform"""
+
+    def __init__(
+        self,
+        *,
+        is_known: _builtins.bool = ...,
+        ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "is_known", b"is_known"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConfirmImageResponse: _TypeAlias = ConfirmImageResponse  # noqa: Y015
+
+@_typing.final
 class OfferImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

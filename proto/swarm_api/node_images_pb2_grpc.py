@@ -57,6 +57,11 @@ class NodeImageStoreStub:
                 request_serializer=swarm__api_dot_node__images__pb2.KeepImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
                 _registered_method=True)
+        self.ConfirmImage = channel.unary_unary(
+                '/swarm.v1.NodeImageStore/ConfirmImage',
+                request_serializer=swarm__api_dot_node__images__pb2.ConfirmImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__images__pb2.ConfirmImageResponse.FromString,
+                _registered_method=True)
         self.StoreImage = channel.unary_unary(
                 '/swarm.v1.NodeImageStore/StoreImage',
                 request_serializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
@@ -100,6 +105,13 @@ class NodeImageStoreServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ConfirmImage(self, request, context):
+        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def StoreImage(self, request, context):
         """Stores an image in a backup target, as the file /image.tar, which `docker load` reads.
         """
@@ -136,6 +148,11 @@ def add_NodeImageStoreServicer_to_server(servicer, server):
                     servicer.KeepImage,
                     request_deserializer=swarm__api_dot_node__images__pb2.KeepImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
+            ),
+            'ConfirmImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfirmImage,
+                    request_deserializer=swarm__api_dot_node__images__pb2.ConfirmImageRequest.FromString,
+                    response_serializer=swarm__api_dot_node__images__pb2.ConfirmImageResponse.SerializeToString,
             ),
             'StoreImage': grpc.unary_unary_rpc_method_handler(
                     servicer.StoreImage,
@@ -256,6 +273,33 @@ class NodeImageStore:
             '/swarm.v1.NodeImageStore/KeepImage',
             swarm__api_dot_node__images__pb2.KeepImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.ImageOnNode.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ConfirmImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeImageStore/ConfirmImage',
+            swarm__api_dot_node__images__pb2.ConfirmImageRequest.SerializeToString,
+            swarm__api_dot_node__images__pb2.ConfirmImageResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -42,6 +42,8 @@ class NodeImageStoreStub:
     """Fetches an image unless the node has it, and names it."""
     KeepImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]
     """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+    ConfirmImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]
+    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
     StoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]
@@ -58,6 +60,8 @@ class NodeImageStoreAsyncStub(NodeImageStoreStub):
     """Fetches an image unless the node has it, and names it."""
     KeepImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
     """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+    ConfirmImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]  # type: ignore[assignment]
+    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
     StoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]  # type: ignore[assignment]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
@@ -95,6 +99,14 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
         """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+
+    @_abc_1.abstractmethod
+    def ConfirmImage(
+        self,
+        request: _node_images_pb2.ConfirmImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_images_pb2.ConfirmImageResponse, _abc.Awaitable[_node_images_pb2.ConfirmImageResponse]]:
+        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
 
     @_abc_1.abstractmethod
     def StoreImage(

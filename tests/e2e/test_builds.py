@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import re
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
@@ -239,15 +240,21 @@ def test_a_service_outlives_its_node_after_the_login_has_expired(
     registry.be_trusted_by(swarm.hosts)
     project, image = Project(swarm, tmp_path / "expired"), f"{registry.address}/expired:1"
     project.login(registry, "token")
-    project.release(image, "kept")
+    Project(swarm, tmp_path / "publisher").release(image, "kept")  # a project is pinned to its own build, by its id
     forget(swarm, image.removesuffix(":1"))
     project.write(image=image, restart="always", deploy={"placement": {"constraints": ["node.role==worker"]}})
-    swarm.cli("node", "update", "--availability", "pause", heir.name)
+    for worker in (heir, lost):
+        swarm.cli("node", "update", "--availability", "pause", worker.name)
+    project.cli("up -d")
+    read = re.compile(r'"GET /v2/expired/manifests/sha256:\S+ \S+ 200 .*urllib3')
+    swarm.wait(lambda: bool(read.search(registry.log.read_text())), "the manifest, before a node has the image", 60)
+    swarm.cli("node", "update", "--availability", "active", lost.name)
     project.cli("up")
+    registry.set_password("expired")
     swarm.cli("node", "update", "--availability", "active", heir.name)
     swarm.wait(lambda: has_copy(manager, image), "the manager's copy", 90)
     assert not has_copy(heir, image)
-    registry.set_password("expired")
+    assert len(read.findall(registry.log.read_text())) == 1
     lost.power_off()
     try:
         label = f"swarm.service.name={project.service}"

@@ -30,6 +30,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import TooOldError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.leader.image_confirmer import ImageConfirmer
 from swarm_manager.leader.image_storer import ImageStorer
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.interface import Store
@@ -51,6 +52,7 @@ class ImageKeeper:
         """`pause_s` precedes each decision, so that changes add up and tasks fetch their images first."""
         self._store, self._nodes, self._pause_s = store, nodes, pause_s
         self._repositories = repositories
+        self._confirmer = ImageConfirmer(store, nodes, pause_s / 10)
         self._changed = asyncio.Event()
         self._turns = asyncio.Semaphore(_COPIES_AT_ONCE)
         self._registry_turns = asyncio.Semaphore(_COPIES_AT_ONCE)  # a deploy waits for the others
@@ -74,6 +76,7 @@ class ImageKeeper:
             group.create_task(self._listen())
             group.create_task(self._list_nodes())
             group.create_task(storer.run(term))
+            group.create_task(self._confirmer.run())
             while True:
                 await self._changed.wait()
                 await asyncio.sleep(self._pause_s)
@@ -124,14 +127,17 @@ class ImageKeeper:
         if isinstance(old, Service) and isinstance(new, Service):
             if (old.spec_version, old.pending_delete) != (new.spec_version, new.pending_delete):
                 self._changed.set()
+                self._confirmer.judge_soon()
         elif isinstance(old, Node) and isinstance(new, Node):
             if _what_matters(old) != _what_matters(new):
                 self._review(event.id)
         elif isinstance(old or new, Service):
             self._changed.set()
+            self._confirmer.judge_soon()
         elif isinstance(old or new, Node):
             self._review(event.id)
         elif isinstance(secret := new or old, Secret) and REGISTRY_LABEL in secret.spec.annotations.labels:
+            self._confirmer.judge_all_soon()
             self._next_login.set()
             self._next_login = asyncio.Event()
 
@@ -179,7 +185,7 @@ class ImageKeeper:
             await sources.bring(self._store.snapshot, self._nodes, sources.holders_of(claims, image_id), wanted)
 
     async def _keep(self, shortage: Shortage, node_id: str, *, is_retry: bool) -> None:
-        """Have a manager keep a registry's image. Another manager's word does without the registry."""
+        """Have a manager keep a registry's image. A manager's word or a confirmed id does without the registry."""
         view, name = self._store.snapshot, shortage.name
         asked = {*shortage.sources.intersection(shortage.keepers), *sources.some_of(shortage.sources)}
         claims = await sources.survey(self._nodes, asked, name)
@@ -188,6 +194,10 @@ class ImageKeeper:
             for source in claims:  # their reports may be outdated
                 self._list_soon(source)
             raise UnavailableError("No node offers it.")
+        if digest_in(name) and found.trust != FindImageResponse.TRUST_FULL:
+            confirmed = await self._confirmer.ids_of(name, shortage.keepers)
+            if offered := confirmed.intersection(claims.values()):
+                found = FindImageResponse(id=min(offered), trust=FindImageResponse.TRUST_FULL)
         request = KeepImageRequest(name=spare_name(name), found=found)
         if digest_in(name) and found.trust != FindImageResponse.TRUST_FULL:
             request.registry.CopyFrom(await self._login(shortage, node_id, is_retry=is_retry))
@@ -196,7 +206,7 @@ class ImageKeeper:
 
     async def _login(self, shortage: Shortage, node_id: str, *, is_retry: bool) -> RegistrySources:
         """Return a login of the image's services. In doubt it is tested first, so that no layers travel in vain."""
-        logins = copies.logins_for(self._store.snapshot, shortage)
+        logins = copies.logins_for(self._store.snapshot, shortage.name, shortage.service_ids)
         if len(logins) == 1 and not is_retry:
             return logins[0]
         failure: Exception = UnavailableError("None of its services may ask a registry.")

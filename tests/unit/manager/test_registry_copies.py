@@ -2,19 +2,22 @@
 
 import pytest
 from swarm_api.control_pb2 import GetInfoRequest
+from swarm_api.images.image_names import pinned_name
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.images_pb2 import FindImageResponse, ImageNames, ImageOnNode
-from swarm_api.node_images_pb2 import KeepImageRequest
+from swarm_api.node_images_pb2 import ConfirmImageRequest, ConfirmImageResponse, KeepImageRequest
 from swarm_api.objects_pb2 import Secret
 from swarm_api.registries_pb2 import ResolveImageRequest
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 from swarm_manager.control.all_rpcs import ControlRpcs
-from swarm_manager.core.cluster.image_copies import all_needs, all_shortages, receivers
+from swarm_manager.core.cluster.image_copies import all_needs, all_shortages, receivers, to_confirm
 from swarm_manager.core.cluster.stored_images import holders_of
 from swarm_manager.errors import RefusedError
+from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
 from tests.unit.manager.test_image_copies import DOWN, DRAINED, NEW, OLD, PINNED, PLAIN, SPARE, Machines, web
+from tests.unit.manager.test_images import task
 from tests.unit.worker.waiting import until
 
 GIB = 2**30
@@ -27,6 +30,8 @@ class WithRegistry(Machines):
         super().__init__(service, **images)
         self.password = ""
         self.pulls = []
+        self.readers = []
+        self.is_readable = False
         for name in (name for name in images if name.startswith("m")):
             machine = {"takes_registry_copies": True, "disk": {"size_bytes": 100 * GIB, "free_bytes": 50 * GIB}}
             self.change(name, role=NODE_ROLE_MANAGER, spec={"role": NODE_ROLE_MANAGER}, description=machine)
@@ -43,6 +48,8 @@ class WithRegistry(Machines):
             self.calls.append((node_id, method))
             self._admit(ResolveImageRequest.FromString(await anext(requests)).sources)
             yield b""
+        elif method == "ConfirmImage":
+            yield self._confirm(node_id, ConfirmImageRequest.FromString(await anext(requests))).SerializeToString()
         elif method == "KeepImage":
             self.calls.append((node_id, method))
             self._keep(node_id, KeepImageRequest.FromString(await anext(requests)))
@@ -54,6 +61,14 @@ class WithRegistry(Machines):
     def _admit(self, registry):
         if registry.sources[-1].password != self.password:
             raise RefusedError("unauthorized")
+
+    def _confirm(self, node_id, request):
+        if request.registry.sources and node_id not in self.readers:
+            if not self.is_readable:
+                raise RefusedError("unknown certificate")
+            self._admit(request.registry)
+            self.readers.append(node_id)
+        return ConfirmImageResponse(is_known=True, ids=[NEW]) if node_id in self.readers else ConfirmImageResponse()
 
     def _keep(self, node_id, request):
         assert request.found.sources
@@ -111,6 +126,61 @@ async def test_two_managers_get_what_the_registry_confirms_once():
     machines.change("w1", **DOWN)
     found = await machines.find("w2", PINNED)
     assert (found.id, found.trust) == (NEW, FindImageResponse.TRUST_FULL)
+
+
+async def test_the_registry_is_asked_before_any_node_has_the_image_and_never_again():
+    machines = WithRegistry(web(), m1={}, m2={}, m3={}, w1={}, w2={}, w3={})
+    machines.is_readable = True
+    async with machines.led():
+        await until(lambda: machines.readers)
+    machines.password, machines.keeper = "expired", ImageKeeper(machines.store, machines, pause_s=0.001)
+    lie = f"sha256:{'e' * 64}"
+    for name, image_id in {"w1": lie, "w2": lie, "w3": NEW}.items():
+        machines.images[name][PINNED] = image_id
+        machines.report(name)
+    async with machines.led():
+        await until(lambda: not machines.receivers())
+    assert sorted(machines.images[name].get(PINNED, "") for name in ("m1", "m2", "m3")) == ["", NEW, NEW]
+    assert machines.readers == ["m1"] and not machines.pulls
+
+
+async def test_the_registry_is_asked_about_the_image_of_a_later_service():
+    machines = WithRegistry(web(NEW), m1={pinned_name("web", NEW): NEW}, w1={})
+    machines.is_readable = True
+    async with machines.led():
+        await until(lambda: machines.keeper._confirmer._judged)
+        later = web()
+        later.id, later.spec.annotations.name = "s2", "later"
+        machines.store.put(later)
+        await until(lambda: machines.readers)
+
+
+async def test_an_id_that_the_registry_did_not_confirm_is_not_believed():
+    machines = WithRegistry(web(), m1={}, w1={PINNED: f"sha256:{'e' * 64}"})
+    machines.is_readable = True
+    async with machines.led():
+        await until(lambda: machines.images["m1"])
+    assert machines.images["m1"] == {PINNED: NEW}
+
+
+@pytest.mark.parametrize(
+    ("images", "task_on", "is_asked"),
+    [
+        ({"m1": {}, "w1": {}}, "w1", True),
+        ({"m1": {}, "w1": {}}, "m1", False),
+        ({"m1": {}, "m2": {}}, "", False),
+        ({"m1": {}, "m2": {PINNED: NEW}, "w1": {}}, "w1", False),
+        ({"m1": {}, "w1": {PLAIN: OLD}}, "w1", False),
+    ],
+)
+def test_the_registry_is_asked_only_about_its_images_that_no_manager_gets_anyway(images, task_on, is_asked):
+    machines = WithRegistry(web(), **images)
+    if task_on:
+        placed = task(task_on, PINNED)
+        placed.service_id = "s1"
+        machines.store.put(placed)
+    view = machines.store.snapshot
+    assert bool(list(to_confirm(view, all_needs(view)))) == is_asked
 
 
 async def test_a_managers_image_reaches_another_manager_without_a_login():

@@ -1,7 +1,7 @@
 """The copies of registries' images that a manager's node keeps, so that other nodes get them without a login.
 
-Other nodes believe a manager about the image behind a digest. So a copy from a worker is named only by a pull, as for a
-task (`supply.py`).
+Other nodes believe a manager about the image behind a digest. So a copy from a worker is named only if the registry has
+confirmed its id (`manifests.py`), or else by a pull, as for a task (`supply.py`).
 """
 
 from collections.abc import Callable, Sequence
@@ -12,10 +12,12 @@ import structlog
 from swarm_api.images._room import has_ample_room, is_short_of_room
 from swarm_api.images.image_names import digest_in
 from swarm_api.images_pb2 import Image, ImageOnNode
-from swarm_api.node_images_pb2 import FetchImageRequest, KeepImageRequest
+from swarm_api.node_images_pb2 import ConfirmImageRequest, ConfirmImageResponse, FetchImageRequest, KeepImageRequest
 from swarm_api.objects_pb2 import Disk
 from swarm_api.types_pb2 import RegistrySource
 
+from swarm_worker.images.confirmed_ids import CONFIRMED_FILE, ConfirmedIds
+from swarm_worker.images.manifests import read_ids
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.images.supply import Supply
@@ -42,6 +44,15 @@ class RegistryCopies:
         self._images, self._store = images, images.store
         self._leader, self._pull = leader, pull
         self._is_on, self._trusts_workers = is_on, trusts_workers
+        self.confirmed = ConfirmedIds(images.store.incoming.with_name(CONFIRMED_FILE))
+
+    async def ConfirmImage(self, request: ConfirmImageRequest) -> ConfirmImageResponse:
+        """Return the ids that a pinned name stands for. The registry is asked only if they are not known yet."""
+        ids = self.confirmed.get(request.name)
+        if ids is None and request.registry.sources:
+            ids = await in_thread(read_ids, request.name, request.registry.sources, request.platform)
+            await in_thread(self.confirmed.add, request.name, ids)
+        return ConfirmImageResponse(is_known=ids is not None, ids=ids)
 
     async def KeepImage(self, request: KeepImageRequest) -> ImageOnNode:
         """Get a copy, unless the image is here or the disk cannot spare the room."""

@@ -16,6 +16,7 @@ from swarm_api.objects_pb2 import ReportedImage
 
 from swarm_worker.config import Config
 from swarm_worker.errors import CallError
+from swarm_worker.images.confirmed_ids import CONFIRMED_FILE
 from swarm_worker.images.pulled_names import COPIES_FILE
 from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.tasks.runtime import EngineError
@@ -107,7 +108,7 @@ class Images:
 
     async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""
-        servicer = self._copies if rpc == "KeepImage" else self.service
+        servicer = self._copies if rpc in ("KeepImage", "ConfirmImage") else self.service
         try:
             async with aclosing(call_method(servicer, IMAGE_RPCS[rpc], requests)) as answers:
                 async for answer in answers:
@@ -127,6 +128,7 @@ class Images:
             try:
                 limits = config.unused_images_age_s, config.unused_images_bytes
                 await collect(self.service.store, self._kept, *limits, self._awaited)
+                await self._forget_confirmations()
             except (EngineError, OSError, grpc.aio.AioRpcError) as error:
                 log.info("unused images stay for now", reason=str(error))
 
@@ -139,6 +141,12 @@ class Images:
                     await self._copies.give_up()
                 except (EngineError, OSError) as error:
                     log.info("copies of registries' images stay for now", reason=str(error))
+
+    async def _forget_confirmations(self) -> None:
+        """Forget the ids of the images that no service needs any more."""
+        if (self._config.images_dir / CONFIRMED_FILE).exists() and (names := self._copies.confirmed.names()):
+            needed = (await self._ask_about(names)).needed
+            await asyncio.to_thread(self._copies.confirmed.discard, set(names).difference(needed))
 
     async def _kept(self, names: list[str]) -> set[str]:
         """Return those that must stay. The copy of a registry's image does not stay for older revisions."""

@@ -130,12 +130,22 @@ def all_shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -
                 yield found
 
 
-def logins_for(view: View, shortage: Shortage) -> list[RegistrySources]:
+def logins_for(view: View, name: str, service_ids: Collection[str]) -> list[RegistrySources]:
     """Return each way in which the services that need an image may ask its registry."""
-    services = filter(None, map(view.services.get, sorted(shortage.service_ids)))
+    services = filter(None, map(view.services.get, sorted(service_ids)))
     pulling = (service for service in services if not _never_pulls(service))
-    ways = (sources_of(view, name_of(service), shortage.name) for service in pulling)
+    ways = (sources_of(view, name_of(service), name) for service in pulling)
     return list({way.SerializeToString(): way for way in ways}.values())
+
+
+def to_confirm(view: View, needs: Needs) -> Iterator[tuple[str, list[list[Node]]]]:
+    """Yield the pinned images that only workers may get, each with the managers that would take a copy, by platform."""
+    pinned = {name: service_ids for name, service_ids in needs.items() if digest_in(name) not in ("", name)}
+    stocks = list(_stocks(view, pinned, _NO_LISTINGS))
+    for name, service_ids in pinned.items():
+        askers = list(filter(None, (stock.askers(name, service_ids) for stock in stocks)))
+        if askers and not any(stock.has_as_id(digest_in(name)) for stock in stocks):
+            yield name, askers
 
 
 def is_preparing(view: View, shortage: Shortage, node_id: str) -> bool:
@@ -279,7 +289,7 @@ class _Stock:
             return None
         if digest_in(name):
             holders = named
-            is_of_registry = all(image.is_engine_id for image in self._copies(digest_in(name)).values())
+            is_of_registry = not self.has_as_id(digest_in(name))
         else:
             originals, spares = self._copies(name), self._copies(spare_name(name))
             ids = {image.id for image in originals.values()}
@@ -288,6 +298,21 @@ class _Stock:
         if not is_of_registry or not self._lack_copy(holders):
             return None
         return RegistryShortage(name, name, sources, frozenset(holders), service_ids, self._managers)
+
+    def askers(self, name: str, service_ids: Collection[str]) -> list[Node]:
+        """Return the managers that would take a copy of an image, unless a manager has it or is pulling it."""
+        if self._senders <= self._managers or not self._managers.isdisjoint(self._holders.get(name, ())):
+            return []
+        view = self._view
+        tasks = (task for key in service_ids for task in placed_tasks(view.tasks_of_service(key).values()))
+        of_managers = (task.spec.container for task in tasks if task.node_id in self._managers)
+        if any(name in map(listed_name, needed_images(container)) for container in of_managers):
+            return []
+        return [view.nodes[node_id] for node_id in sorted(self._takers)]
+
+    def has_as_id(self, digest: str) -> bool:
+        """Tell whether a digest is the id of an image, and so not that of a registry's manifest."""
+        return not all(image.is_engine_id for image in self._copies(digest).values())
 
     def _lack_copy(self, holders: set[str]) -> bool:
         return len(self._managers & holders) < COPIES and not self._takers <= holders
