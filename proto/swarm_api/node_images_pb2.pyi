@@ -95,6 +95,7 @@ class ConfirmImageRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     REGISTRY_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
+    IDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """pinned to a digest"""
     @_builtins.property
@@ -105,16 +106,21 @@ class ConfirmImageRequest(_message.Message):
     def platform(self) -> _types_pb2.Platform:
         """the node's"""
 
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """to remember: the registry has confirmed them to another manager"""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         registry: _types_pb2.RegistrySources | None = ...,
         platform: _types_pb2.Platform | None = ...,
+        ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "registry", b"registry"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "platform", b"platform", "registry", b"registry"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "name", b"name", "platform", b"platform", "registry", b"registry"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -126,7 +132,10 @@ class ConfirmImageResponse(_message.Message):
 
     IS_KNOWN_FIELD_NUMBER: _builtins.int
     IDS_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
     is_known: _builtins.bool
+    refusal: _builtins.str
+    """why the registry will not tell. A failure that may pass ends the call instead"""
     @_builtins.property
     def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """one for each variant of the platform"""
@@ -136,10 +145,11 @@ class ConfirmImageResponse(_message.Message):
         *,
         is_known: _builtins.bool = ...,
         ids: _abc.Iterable[_builtins.str] | None = ...,
+        refusal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "is_known", b"is_known"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "is_known", b"is_known", "refusal", b"refusal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

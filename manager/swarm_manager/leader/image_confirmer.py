@@ -1,7 +1,7 @@
 """Has a manager's node ask the registry for the ids of a pinned image as soon as a service needs it.
 
 A login often ends with the deploy, long before the layers have reached a manager.  An id authenticates its layers, so
-afterwards any node may supply them.  The node remembers the ids, so a new leader finds them there.
+afterwards any node may supply them.  The managers' nodes remember the ids, so the loss of one does no harm.
 """
 
 import asyncio
@@ -24,10 +24,11 @@ _IMAGES_AT_ONCE = 8
 _REGISTRY_TIMEOUT_S = 45.0
 _LOOK_UP_TIMEOUT_S = 1.0
 _RECALL_TIMEOUT_S = 10.0
+_PAUSES_AFTER_TRIES = (2, 5, 10, 20, 50, 150, 600, 0)  # in units of `pause_s`. The login may end in seconds
 
 
 class ImageConfirmer:
-    """Asks once about each image, and again after a login. If that fails, a pull confirms the copy."""
+    """Asks until the registry answers or refuses, and again after a login. Without an answer, a pull confirms."""
 
     def __init__(self, store: Store, nodes: NodeCalls, pause_s: float) -> None:
         """`pause_s` lets the scheduler place the tasks: one on a manager makes the question needless."""
@@ -35,11 +36,11 @@ class ImageConfirmer:
         self._changed = asyncio.Event()
         self._turns = asyncio.Semaphore(_IMAGES_AT_ONCE)
         self._judged: copies.Needs = {}
-        self._asking: dict[str, asyncio.Task[None]] = {}
+        self._first_tries: dict[str, asyncio.Event] = {}  # of the images in question; set when that try has ended
 
     async def run(self) -> None:
         """Work until cancelled."""
-        self._asking = {}
+        self._first_tries = {}
         self.judge_all_soon()
         async with asyncio.TaskGroup() as group:
             while await self._changed.wait():
@@ -48,8 +49,9 @@ class ImageConfirmer:
                 view = self._store.snapshot
                 known, self._judged = self._judged, copies.all_needs(view)
                 new = {name: service_ids for name, service_ids in self._judged.items() if name not in known}
-                for name, askers in copies.to_confirm(view, new):
-                    self._asking[name] = group.create_task(self._confirm(name, new[name], askers))
+                for name, _ in copies.to_confirm(view, new):
+                    self._first_tries[name] = asyncio.Event()
+                    group.create_task(self._confirm(name, new[name], self._first_tries[name]))
 
     def judge_soon(self) -> None:
         """Look for images that services did not need before."""
@@ -61,19 +63,32 @@ class ImageConfirmer:
         self._changed.set()
 
     async def ids_of(self, name: str, manager_ids: Iterable[str]) -> set[str]:
-        """Return the ids that the registry has confirmed to these managers, after a question that is under way."""
-        if asking := self._asking.get(name):
-            await asyncio.wait([asking])
-        return {image_id for answer in await self._recall(name, manager_ids) for image_id in answer.ids}
+        """Return the ids that the registry has confirmed to these managers, after a first try that is under way."""
+        if first_try := self._first_tries.get(name):
+            await first_try.wait()
+        answers = await self._ask_all(manager_ids, ConfirmImageRequest(name=name))
+        return {image_id for answer in answers for image_id in answer.ids}
 
-    async def _confirm(self, name: str, service_ids: Collection[str], askers: list[list[Node]]) -> None:
+    async def _confirm(self, name: str, service_ids: Collection[str], first_try: asyncio.Event) -> None:
         try:
-            async with self._turns:
-                if not await self._is_an_id(name, service_ids):
-                    await asyncio.gather(*(self._ask_registry(name, service_ids, managers) for managers in askers))
+            for attempt, pauses in enumerate(_PAUSES_AFTER_TRIES):
+                if await self._try(name, service_ids, attempt):
+                    return
+                first_try.set()
+                await asyncio.sleep(pauses * self._pause_s)
         finally:
-            if self._asking.get(name) is asyncio.current_task():
-                del self._asking[name]
+            first_try.set()
+            if self._first_tries.get(name) is first_try:
+                del self._first_tries[name]
+
+    async def _try(self, name: str, service_ids: Collection[str], attempt: int) -> bool:
+        """Ask for each platform, and say whether the question is settled."""
+        async with self._turns:
+            askers = dict(copies.to_confirm(self._store.snapshot, {name: service_ids})).get(name)
+            if not askers or await self._is_an_id(name, service_ids):
+                return True
+            questions = (self._ask_registry(name, service_ids, managers, attempt) for managers in askers)
+            return all(await asyncio.gather(*questions))
 
     async def _is_an_id(self, name: str, service_ids: Collection[str]) -> bool:
         """Tell whether the pin is that of an image which was just loaded, and so is no registry's business."""
@@ -82,27 +97,36 @@ class ImageConfirmer:
         claims = await sources.survey(self._nodes, likely, digest, patience=lambda *_: _LOOK_UP_TIMEOUT_S)
         return digest in claims.values()
 
-    async def _ask_registry(self, name: str, service_ids: Collection[str], managers: list[Node]) -> None:
-        asker, *others = managers
-        if any(answer.is_known for answer in await self._recall(name, (node.id for node in others))):
-            return
+    async def _ask_registry(self, name: str, service_ids: Collection[str], managers: list[Node], attempt: int) -> bool:
+        """Say whether the registry has answered or refused. The managers take turns, since one may be cut off."""
+        manager_ids, asker = [node.id for node in managers], managers[attempt % len(managers)]
+        recalled = await self._ask_all(manager_ids, ConfirmImageRequest(name=name), _LOOK_UP_TIMEOUT_S)
+        if any(answer.is_known for answer in recalled):
+            return True
+        is_settled = True
         for login in copies.logins_for(self._store.snapshot, name, service_ids):
             request = ConfirmImageRequest(name=name, registry=login, platform=asker.description.platform)
             try:
-                await self._ask(asker.id, request, _REGISTRY_TIMEOUT_S)
+                answer = await self._ask(asker.id, request, _REGISTRY_TIMEOUT_S)
             except sources.NODE_ERRORS as error:
-                reason = str(error)[:MAX_PROBLEM_LENGTH] or sources.NO_ANSWER
-                _log.info("an image's manifest was not read, so a pull must confirm it", image=name, reason=reason)
-            else:
-                return
+                answer, is_settled = ConfirmImageResponse(refusal=str(error) or sources.NO_ANSWER), False
+            if answer.is_known:
+                await self._ask_all(manager_ids, ConfirmImageRequest(name=name, ids=answer.ids))
+                return True
+            _log.info("an image's manifest was not read", image=name, reason=answer.refusal[:MAX_PROBLEM_LENGTH])
+        return is_settled
 
-    async def _recall(self, name: str, manager_ids: Iterable[str]) -> list[ConfirmImageResponse]:
-        async def recall(node_id: str) -> ConfirmImageResponse:
+    async def _ask_all(
+        self, manager_ids: Iterable[str], request: ConfirmImageRequest, timeout_s: float = _RECALL_TIMEOUT_S
+    ) -> list[ConfirmImageResponse]:
+        """Make a request that needs no registry. A manager that fails knows nothing."""
+
+        async def ask(node_id: str) -> ConfirmImageResponse:
             with suppress(*sources.NODE_ERRORS):
-                return await self._ask(node_id, ConfirmImageRequest(name=name), _RECALL_TIMEOUT_S)
+                return await self._ask(node_id, request, timeout_s)
             return ConfirmImageResponse()
 
-        return await asyncio.gather(*map(recall, manager_ids))
+        return await asyncio.gather(*map(ask, manager_ids))
 
     async def _ask(self, node_id: str, request: ConfirmImageRequest, timeout_s: float) -> ConfirmImageResponse:
         return await ask_node(self._nodes, node_id, "ConfirmImage", request, ConfirmImageResponse, timeout_s)

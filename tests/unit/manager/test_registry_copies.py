@@ -32,6 +32,8 @@ class WithRegistry(Machines):
         self.pulls = []
         self.readers = []
         self.is_readable = False
+        self.busy_answers = 0
+        self.confirmed = {}
         for name in (name for name in images if name.startswith("m")):
             machine = {"takes_registry_copies": True, "disk": {"size_bytes": 100 * GIB, "free_bytes": 50 * GIB}}
             self.change(name, role=NODE_ROLE_MANAGER, spec={"role": NODE_ROLE_MANAGER}, description=machine)
@@ -63,12 +65,17 @@ class WithRegistry(Machines):
             raise RefusedError("unauthorized")
 
     def _confirm(self, node_id, request):
-        if request.registry.sources and node_id not in self.readers:
-            if not self.is_readable:
-                raise RefusedError("unknown certificate")
-            self._admit(request.registry)
+        if request.ids:
+            self.confirmed[node_id] = request.ids
+        if request.registry.sources and node_id not in self.confirmed:
+            if self.busy_answers:
+                self.busy_answers -= 1
+                raise RefusedError("it answers with status 503")
+            if not self.is_readable or request.registry.sources[-1].password != self.password:
+                return ConfirmImageResponse(refusal="unknown certificate, or unauthorized")
             self.readers.append(node_id)
-        return ConfirmImageResponse(is_known=True, ids=[NEW]) if node_id in self.readers else ConfirmImageResponse()
+            self.confirmed[node_id] = [NEW]
+        return ConfirmImageResponse(is_known=node_id in self.confirmed, ids=self.confirmed.get(node_id))
 
     def _keep(self, node_id, request):
         assert request.found.sources
@@ -142,6 +149,20 @@ async def test_the_registry_is_asked_before_any_node_has_the_image_and_never_aga
         await until(lambda: not machines.receivers())
     assert sorted(machines.images[name].get(PINNED, "") for name in ("m1", "m2", "m3")) == ["", NEW, NEW]
     assert machines.readers == ["m1"] and not machines.pulls
+
+
+async def test_a_busy_registry_is_asked_again_and_the_answer_outlives_the_manager_that_got_it():
+    machines = WithRegistry(web(), m1={}, m2={}, m3={}, w1={})
+    machines.is_readable, machines.busy_answers = True, 4
+    async with machines.led():
+        await until(lambda: len(machines.confirmed) == 3)
+        (reader,) = machines.readers
+        machines.password = "expired"
+        machines.change(reader, **DOWN)
+        machines.images["w1"][PINNED] = NEW
+        machines.report("w1")
+        await until(lambda: not machines.receivers())
+    assert [machines.images[name] for name in ("m1", "m2", "m3") if name != reader] == [{PINNED: NEW}] * 2
 
 
 async def test_the_registry_is_asked_about_the_image_of_a_later_service():

@@ -16,7 +16,7 @@ from swarm_worker.config import Config
 from swarm_worker.images import confirmed_ids, manifests
 from swarm_worker.images.registry_copies import RegistryCopies
 from swarm_worker.node.images import Images
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import RefusedError, RegistryBusyError
 
 from tests.unit.worker.image_engine import MemoryEngine, service_of
 
@@ -200,6 +200,25 @@ async def test_ids_are_remembered_over_a_restart_until_no_service_needs_them(ser
         recalled = await RegistryCopies(service, None, None).ConfirmImage(ConfirmImageRequest(name=request.name))
         assert recalled.is_known == bool(needed)
     assert len(registry.seen) == 2
+
+
+@pytest.mark.parametrize(("status", "may_pass"), [(429, True), (503, True), (401, False), (404, False)])
+async def test_only_a_failure_that_may_pass_ends_the_call(serve, tmp_path, status, may_pass):
+    registry = serve()
+    registry.answer = lambda *_: (status, {}, b"")
+    copies = RegistryCopies(service_of(MemoryEngine(), tmp_path / "images"), None, None)
+    request = ConfirmImageRequest(name=name_of(INDEX), registry={"sources": [registry.source()]}, platform=MACHINE)
+    if may_pass:
+        with pytest.raises(RegistryBusyError):
+            await copies.ConfirmImage(request)
+    else:
+        assert f"status {status}" in (await copies.ConfirmImage(request)).refusal
+
+
+async def test_ids_that_another_manager_has_read_are_remembered(tmp_path):
+    copies = RegistryCopies(service_of(MemoryEngine(), tmp_path / "images"), None, None)
+    await copies.ConfirmImage(ConfirmImageRequest(name=name_of(INDEX), ids=[IDS["amd64"]]))
+    assert (await copies.ConfirmImage(ConfirmImageRequest(name=name_of(INDEX)))).ids == [IDS["amd64"]]
 
 
 def test_only_the_latest_names_are_remembered(tmp_path, monkeypatch):

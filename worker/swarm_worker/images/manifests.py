@@ -27,37 +27,43 @@ from swarm_api.spec.platforms import can_run
 from swarm_api.types_pb2 import Platform, RegistrySource
 
 from swarm_worker.engine.node_login import node_login
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import RefusedError, RegistryBusyError
 
 CERTIFICATES = Path("/etc/docker/certs.d")
 MAX_BODY_BYTES = 4 * 2**20
 _MAX_VARIANTS = 4  # of one architecture; a registry may count each as a pull
 _MAX_REDIRECTS = 3
-_SILENCE_S = 5.0
-_SOURCE_TIMEOUT_S = 15.0
+_CONNECT_S, _SILENCE_S = 5.0, 20.0
+_SOURCE_TIMEOUT_S = 30.0
 _ACCEPTED = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
-_BROKEN = (OSError, urllib3.exceptions.HTTPError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
+_NO_ANSWER = (OSError, urllib3.exceptions.HTTPError)
+_BROKEN = (*_NO_ANSWER, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 warnings.filterwarnings("ignore", category=urllib3.exceptions.InsecureRequestWarning)  # the operator has allowed it
 
 
 def read_ids(image: str, sources: Sequence[RegistrySource], platform: Platform) -> list[str]:
-    """Return the ids that a pinned image may have on a platform. Blocks; RefusedError says why no source tells."""
-    name, reasons = parse_image(image), []
+    """Return the ids that a pinned image may have on a platform. Blocks.
+
+    RefusedError says why no source tells. It is a RegistryBusyError if one may tell later.
+    """
+    name, reasons, may_pass = parse_image(image), [], False
     for source in sources:
         try:
             with closing(_Repository(source, name.path)) as repository:
                 return _ids_in(repository, name.version, platform)
         except RefusedError as error:
             reasons.append(f"{source.host}: {error}")
+            may_pass |= isinstance(error, RegistryBusyError)
         except _BROKEN as error:  # its text may quote a login or a proxy's password
             reasons.append(f"{source.host}: no usable answer ({type(error).__name__})")
-    raise RefusedError("; ".join(reasons))
+            may_pass |= isinstance(error, _NO_ANSWER) and not isinstance(error, requests.exceptions.SSLError)
+    raise (RegistryBusyError if may_pass else RefusedError)("; ".join(reasons))
 
 
 def _ids_in(repository: "_Repository", digest: str, platform: Platform) -> list[str]:
@@ -83,6 +89,11 @@ def _checked(digest: str) -> str:
     if not is_digest(digest):
         raise RefusedError("a manifest has a digest of an unknown form")
     return digest
+
+
+def _error_for(status: int, server: str) -> RefusedError:
+    is_busy = status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    return (RegistryBusyError if is_busy else RefusedError)(f"{server} answers with status {status}")
 
 
 class _Answer(NamedTuple):
@@ -122,7 +133,7 @@ class _Repository:
             self._authorization = self._meet(answer.challenge)
             answer = self._ask_for(digest)
         if answer.status != HTTPStatus.OK:
-            raise RefusedError(f"it answers with status {answer.status}")
+            raise _error_for(answer.status, "it")
         if digest_of(answer.body) != digest:
             raise RefusedError("a manifest does not match its digest")
         return json.loads(answer.body)
@@ -147,7 +158,7 @@ class _Repository:
         realm = named["realm"]
         answer = self._get(f"{realm}{'&' if '?' in realm else '?'}{query}", self._login())
         if answer.status != HTTPStatus.OK:
-            raise RefusedError(f"its token service answers with status {answer.status}")
+            raise _error_for(answer.status, "its token service")
         granted = json.loads(answer.body)
         return f"Bearer {granted.get('token') or granted['access_token']}"
 
@@ -180,7 +191,9 @@ class _Repository:
         if authorization:
             headers["Authorization"] = authorization
         request = requests.Request("GET", url, headers).prepare()
-        return self._adapter.send(request, stream=True, timeout=_SILENCE_S, verify=not self._source.insecure)
+        return self._adapter.send(
+            request, stream=True, timeout=(_CONNECT_S, _SILENCE_S), verify=not self._source.insecure
+        )
 
     def _body_of(self, response: requests.Response) -> bytes:
         body = bytearray()
@@ -193,4 +206,4 @@ class _Repository:
 
     def _require_time(self) -> None:
         if time.monotonic() > self._deadline:
-            raise RefusedError("it takes too long")
+            raise RegistryBusyError("it takes too long")

@@ -21,7 +21,7 @@ from swarm_worker.images.manifests import read_ids
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.images.supply import Supply
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import RefusedError, RegistryBusyError
 
 _ROOM_PER_BYTE = 3  # the layers, the engine's copy of them, and their files
 
@@ -49,8 +49,15 @@ class RegistryCopies:
     async def ConfirmImage(self, request: ConfirmImageRequest) -> ConfirmImageResponse:
         """Return the ids that a pinned name stands for. The registry is asked only if they are not known yet."""
         ids = self.confirmed.get(request.name)
-        if ids is None and request.registry.sources:
-            ids = await in_thread(read_ids, request.name, request.registry.sources, request.platform)
+        if ids is None and (request.ids or request.registry.sources):
+            try:
+                ids = list(request.ids) or await in_thread(
+                    read_ids, request.name, request.registry.sources, request.platform
+                )
+            except RegistryBusyError:
+                raise
+            except RefusedError as error:
+                return ConfirmImageResponse(refusal=str(error))
             await in_thread(self.confirmed.add, request.name, ids)
         return ConfirmImageResponse(is_known=ids is not None, ids=ids)
 
