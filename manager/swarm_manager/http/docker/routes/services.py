@@ -76,7 +76,8 @@ async def create_service(call: Call) -> Response:
 @routes.post(
     "/services/{id}/update",
     differs="Keeps the settings that Docker lacks, such as routes. Sending back the default `FailureAction` does not "
-    "count as naming `pause`. A job runs again only if its containers change.",
+    "count as naming `pause`, nor a restart `Delay` of 5 s as setting one. A job runs again only if its "
+    "containers change.",
 )
 async def update_service(call: Call) -> Response:
     """Give a service another spec, or its previous one."""
