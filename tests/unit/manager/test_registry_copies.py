@@ -7,11 +7,13 @@ from swarm_api.images.registry_logins import login_secret
 from swarm_api.images_pb2 import FindImageResponse, ImageNames, ImageOnNode
 from swarm_api.node_images_pb2 import ConfirmImageRequest, ConfirmImageResponse, KeepImageRequest
 from swarm_api.objects_pb2 import Secret
+from swarm_api.overview_pb2 import OverviewChange
 from swarm_api.registries_pb2 import ResolveImageRequest
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.core.cluster.image_copies import all_needs, all_shortages, receivers, to_confirm
 from swarm_manager.core.cluster.stored_images import holders_of
+from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.errors import RefusedError
 from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
@@ -122,6 +124,25 @@ async def test_a_missing_copy_is_no_warning_and_goes_to_no_target():
     machines.images["m1"][PINNED] = NEW
     machines.report("m1")
     assert not holders_of(machines.store.snapshot, all_needs(machines.store.snapshot), {})
+
+
+def test_a_copy_that_stays_missing_is_a_notice_until_a_manager_has_one():
+    machines = WithRegistry(web(), m1={}, m2={}, w1={PINNED: NEW})
+    (service,) = machines.store.snapshot.services.values()
+    picture = Picture()
+
+    def notices_after(seconds):
+        nonlocal picture
+        now_ns = service.meta.updated_at.ToNanoseconds() + seconds * 10**9
+        picture = next_picture(picture, Moment(machines.store.snapshot, now_ns=now_ns))
+        return [notice.kind for notice in OverviewChange.FromString(picture.cluster).cluster.notices]
+
+    assert not notices_after(10)
+    assert notices_after(400) == ["registry_copy"]
+    assert "registry_copy" not in {problem.kind for problem, _ in picture.findings}
+    machines.images["m1"][PINNED] = NEW
+    machines.report("m1")
+    assert not notices_after(406)
 
 
 async def test_two_managers_get_what_the_registry_confirms_once():

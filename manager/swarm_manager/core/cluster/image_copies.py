@@ -9,7 +9,7 @@ Theory of operation
 
     A registry's image is kept on two managers, because its login may expire, and nodes believe no worker about a
     digest.  One would not do: it may be the node that is lost.  These copies only take room that is to spare, so their
-    lack is no problem that users are told of, or that a deploy waits for.
+    lack is only a notice, and no deploy waits for them.
 
     A copy never gets a plain name (`spare_name`).  That would move a tag, turn a worker's word into a manager's, and
     contradict the next image that is loaded under the name.
@@ -161,6 +161,14 @@ def reported_shortages(view: View, needs: Needs) -> list[Shortage]:
         return []
     unknown = [node.id for node in view.nodes.values() if may_be_cut(node.description.images)]
     return [short for short in found if not any(n in short.keepers and n not in short.holders for n in unknown)]
+
+
+def uncopied(view: View, needs: Needs) -> list[Shortage]:
+    """Return the registries' images that no manager has, although one would take a copy."""
+    if any(_is_manager(node) and may_be_cut(node.description.images) for node in view.nodes.values()):
+        return []
+    lacking = (short for short in all_shortages(view, needs) if isinstance(short, RegistryShortage))
+    return [short for short in lacking if short.holders.isdisjoint(short.keepers) and any(receivers(view, short))]
 
 
 def shortage_warning(view: View, shortage: Shortage) -> str:

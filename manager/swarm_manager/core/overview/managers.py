@@ -1,6 +1,6 @@
 """What one manager knows of the managers, and the problems that follow: a lost quorum, a disk that refuses writes."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, ClusterRow, Problem
@@ -64,14 +64,14 @@ class Managers:
         return self.leader_id, self.stale_since_ns, self.journal_error, self.snapshot_error, self.is_stuck, *of_others
 
 
-def cluster_row(view: View, managers: Managers) -> ClusterRow:
+def cluster_row(view: View, managers: Managers, other_notices: Sequence[Problem] = ()) -> ClusterRow:
     """Describe the cluster and the manager that answers."""
     return ClusterRow(
         name="" if view.cluster is None else view.cluster.spec.annotations.name,
         manager_id=managers.own_id,
         version=VERSION,
         stale_since=timestamp(managers.stale_since_ns) if managers.stale_since_ns else None,
-        notices=notices(view, managers.members),
+        notices=[*notices(view, managers.members), *other_notices],
     )
 
 

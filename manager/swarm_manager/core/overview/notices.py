@@ -1,4 +1,4 @@
-"""Warnings about a cluster that works: slow disks of managers, and election timeouts that differ."""
+"""Warnings about a cluster that works: slow disks of managers, election timeouts that differ, and missing copies."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -8,12 +8,15 @@ from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.raft_pb2 import ManagerReport
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.cluster.image_copies import all_needs, uncopied
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.overview.problems import found
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
 
 _SYNCS_OF_AN_ELECTION = 6  # in a row, for the terms and votes of a candidate and of a voter
 _LONGEST_ADVISED_S = 10  # a disk that needs more is broken, not slow
+_COPY_NS = 300 * SECOND_NS  # a copy that takes longer is hardly under way
 _WHERE = f"in the section [manager] of {CONFIG_FILE} on every manager, and restart their daemons one by one"
 
 
@@ -27,6 +30,28 @@ def notices(view: View, members: Sequence[Health]) -> Iterator[Problem]:
     timeouts_s = {key: report.election_timeout_s for key, report in reports.items() if report.election_timeout_s}
     if len(set(timeouts_s.values())) > 1:
         yield found(_different_timeouts(view, timeouts_s)).problem
+
+
+def copy_notices(view: View, now_ns: int) -> list[Problem]:
+    """Return a notice if images stay without a manager's copy. Every user sees it, so it names none of them."""
+
+    def is_settled(service_id: str) -> bool:
+        return now_ns - ns(view.services[service_id].meta.updated_at) > _COPY_NS
+
+    count = len({short.name for short in uncopied(view, all_needs(view)) if any(map(is_settled, short.service_ids))})
+    if not count:
+        return []
+    problem = Problem(
+        kind="registry_copy",
+        severity=SEVERITY_WARNING,
+        title=f"No manager has a copy of {count} {'image' if count == 1 else 'images'} from a registry",
+        reason="Until one has, a task that moves to another node needs the registry, and a login that still works.",
+        remedy=Remedy(
+            action="Log in again if the login has expired. The leading manager's log says why a copy failed.",
+            cli="run 'swarm-cli registry login REGISTRY'",
+        ),
+    )
+    return [found(problem).problem]
 
 
 def _slow_disk(view: View, node_id: str, report: ManagerReport, *, has_elections: bool) -> Problem:

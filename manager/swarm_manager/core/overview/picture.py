@@ -134,7 +134,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
     findings = with_repairs(view, explained(view, unexplained, wall_ahead_ns))
     return Picture(
         moment=moment,
-        cluster=moment.encoded(OverviewChange(cluster=cluster_row(view, managers))),
+        cluster=moment.encoded(OverviewChange(cluster=cluster_row(view, managers, review.notices))),
         nodes=nodes,
         services=services,
         trail=trail,

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from swarm_api.kinds import SERVICE
+from swarm_api.overview_pb2 import Problem
 
 from swarm_manager.core.backups.policies import backup_inputs
 from swarm_manager.core.cluster.image_copies import Shortage, all_needs, needs_in_doubt, reported_shortages
@@ -18,6 +19,7 @@ from swarm_manager.core.overview.folders import folder_problems
 from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.overview.managers import Managers, manager_problems
 from swarm_manager.core.overview.nodes import stuck_problems
+from swarm_manager.core.overview.notices import copy_notices
 from swarm_manager.core.overview.problems import Finding
 from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.warnings import cluster_problems, image_warnings, port_warnings
@@ -45,6 +47,7 @@ class Review:
     of_routes: Sequence[Finding] = ()
     backup_inputs: tuple[object, ...] = ()
     of_backups: Sequence[Finding] = ()
+    notices: Sequence[Problem] = ()
 
     @property
     def warnings(self) -> list[Finding]:
@@ -87,6 +90,7 @@ def next_review(before: Review, view: View, managers: Managers, now_ns: int, wal
         of_routes=of_routes,
         backup_inputs=for_backups,
         of_backups=of_backups,
+        notices=copy_notices(view, now_ns) if before.minute is None or before.notices else (),
     )
 
 
