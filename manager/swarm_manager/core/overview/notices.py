@@ -48,7 +48,7 @@ def copy_notices(view: View, now_ns: int) -> list[Problem]:
         reason="Until one has, a task that moves to another node needs the registry, and a login that still works.",
         remedy=Remedy(
             action="Log in again if the login has expired. The leading manager's log says why a copy failed.",
-            cli="run 'swarm-cli registry login REGISTRY'",
+            cli="run 'swarm-cli registry login REGISTRY -u USER'",
         ),
     )
     return [found(problem).problem]
