@@ -2,7 +2,7 @@
 site_name: Raftswarm
 site_dir: dist/site
 strict: true
-hooks: [scripts/mkdocs_hooks.py, scripts/grpc_reference.py, scripts/command_reference.py]
+hooks: [scripts/mkdocs_hooks.py, scripts/grpc_reference.py, scripts/command_reference.py, scripts/python_reference.py]
 theme:
   name: material
   font: false

@@ -10,6 +10,7 @@ The first match wins:
 4. the current context, set by `swarm-cli context use`; also on a worker, whose certificate opens nothing for people.
 
 Addresses from the caller, or from SWARM_MANAGERS, override the addresses, but not the certificate.
+A token from the caller comes before all of this, and outranks every variable.
 Nothing here imports grpc or cryptography, because it runs before every command.
 """
 
@@ -149,18 +150,22 @@ def find_access(
     state_dir: str | None = None,
     run_dir: str | None = None,
     environ: Mapping[str, str] = os.environ,
+    token: str | None = None,
 ) -> Access:
     """The managers' endpoints, by the rules above; AccessError when none is known.
 
     `managers` are HOST[:PORT]; empty: SWARM_MANAGERS, or what the context or node.json knows.
     """
+    if token is not None:  # also an empty one, which must not lead to another cluster
+        if context_name:
+            raise AccessError("A token and a context each name a cluster: give only one of them.")
+        return _token_access(token, parse_addresses(managers), "that was given")
     addresses = parse_addresses(managers or [environ.get(MANAGERS_VARIABLE, "")])
     name = context_name or environ.get(CONTEXT_VARIABLE)
     if name:
         return _context_access(context(name, environ), addresses)
     if token := environ.get(TOKEN_VARIABLE):
-        known, *pems = read_user_token(token)
-        return Access(tuple(Endpoint(address, Credentials(*pems)) for address in addresses or parse_addresses(known)))
+        return _token_access(token, addresses, f"in {TOKEN_VARIABLE}")
     paths = NodePaths.find(state_dir, run_dir, environ)
     chosen = current_context(environ)
     access = _node_access(paths, addresses, may_be_worker=chosen is not None)
@@ -185,6 +190,11 @@ def _nothing_known(paths: NodePaths, addresses: tuple[str, ...]) -> str:
         "'swarm-cli cluster up USER@HOST...' for other machines, or name a context with --context "
         "('swarm-cli context create' on a manager makes one)."
     )
+
+
+def _token_access(token: str, addresses: tuple[str, ...], where: str) -> Access:
+    known, *pems = read_user_token(token, where)
+    return Access(tuple(Endpoint(address, Credentials(*pems)) for address in addresses or parse_addresses(known)))
 
 
 def _context_access(chosen: Context, addresses: tuple[str, ...]) -> Access:

@@ -289,6 +289,7 @@ class Client:
         managers: Sequence[str] = (),
         *,
         context: str | None = None,
+        token: str | None = None,
         state_dir: str | None = None,
         run_dir: str | None = None,
         budget_s: float = CALL_BUDGET_S,
@@ -296,10 +297,12 @@ class Client:
     ) -> "Client":
         """A client for the cluster that the arguments, the environment or this node name (see swarm_api.client.access).
 
+        `token` is what `swarm-cli token create` prints; it outranks every variable.
         With `stale`, any manager answers reads from its local state, which works without a quorum but may be outdated.
         Nothing is sent yet.  AccessError when no address or no certificate is known.
         """
-        return cls(find_access(managers, context, state_dir=state_dir, run_dir=run_dir), budget_s=budget_s, stale=stale)
+        access = find_access(managers, context, state_dir=state_dir, run_dir=run_dir, token=token)
+        return cls(access, budget_s=budget_s, stale=stale)
 
     def __enter__(self) -> Self:
         return self

@@ -55,9 +55,20 @@ class Watch:
         self._retries = StreamRetries(connection, timeout_s if patience_s is None else patience_s)
         self._call: grpc.CallIterator[WatchMessage] | None = None
         self._is_closed = False
+        self._changes = self._read_changes()
         self.version = resume_from
 
     def __iter__(self) -> Iterator[Change]:
+        return self
+
+    def __next__(self) -> Change:
+        try:
+            return next(self._changes)
+        except BaseException:
+            self._changes = self._read_changes()  # an error ends a generator, but the watch goes on from its version
+            raise
+
+    def _read_changes(self) -> Iterator[Change]:
         for message in self.messages():
             yield from (change for event in message.events if (change := _change(event, message)))
 

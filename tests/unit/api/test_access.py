@@ -7,6 +7,7 @@ from unittest.mock import patch
 import pytest
 from swarm_api.client.access import context, find_access, parse_addresses
 from swarm_api.client.errors import AccessError
+from swarm_api.client.user_token import make_user_token
 from swarm_api.node_file import NodeFile
 
 
@@ -178,3 +179,25 @@ def test_on_a_copy_of_a_manager_the_error_says_so(tmp_path: Path, environ: dict[
     (tmp_path / "state" / "node" / "copy-of").write_text("10.0.0.1")
     with pytest.raises(AccessError, match="is a copy of a node"):
         find_access(environ=environ)
+
+
+def test_a_token_from_the_caller_outranks_every_variable(environ):
+    make_context(environ, "prod")
+    other = make_user_token(["other:1"], b"other", b"other", b"other")
+    environ |= {"SWARM_CONTEXT": "prod", "SWARM_TOKEN": other, "SWARM_MANAGERS": "other:2"}
+    token = make_user_token(["own:1"], b"ca", b"certificate", b"key")
+    (endpoint,) = find_access(token=token, environ=environ).endpoints
+    assert endpoint.address == "own:1"
+    assert endpoint.credentials.key_pem == b"key"
+    assert addresses(find_access(["given:3"], token=token, environ=environ)) == ["given:3"]
+
+
+def test_an_empty_token_leads_to_no_other_cluster(environ):
+    make_context(environ, "prod")
+    with pytest.raises(AccessError, match="The token that was given is damaged"):
+        find_access(token="", environ=environ | {"SWARM_CONTEXT": "prod"})
+
+
+def test_a_token_and_a_context_exclude_each_other(environ):
+    with pytest.raises(AccessError, match="only one"):
+        find_access(context_name="prod", token=make_user_token(["own:1"], b"", b"", b""), environ=environ)

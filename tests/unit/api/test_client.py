@@ -241,6 +241,24 @@ def test_a_watch_asks_the_other_managers_when_one_does_not_remember(
             next(iter(client.watch(["config"], resume_from=made - 1)))
 
 
+def test_next_and_a_loop_share_the_changes_of_a_watch(client):
+    made = [client.configs.create(named(ConfigSpec(data=b"x"), name)).meta.version.index for name in "abc"]
+    watch = client.watch(["config"], resume_from=made[0] - 1)
+    assert [next(watch).version, next(iter(watch)).version, next(watch).version] == made
+    watch.close()
+    assert next(watch, "ended") == "ended"
+
+
+def test_a_watch_goes_on_after_an_error(client, cluster):
+    made = client.configs.create(named(ConfigSpec(data=b"x"), "one")).meta.version.index
+    cluster.fails_next = [StatusError(grpc.StatusCode.OUT_OF_RANGE, "Not remembered here.")]
+    watch = client.watch(["config"], resume_from=made - 1)
+    with pytest.raises(errors.OutdatedError):
+        next(watch)
+    assert next(watch).version == made
+    watch.close()
+
+
 def test_a_watch_gives_up_after_its_patience(endpoints: Callable[..., tuple[Endpoint, ...]]) -> None:
     with Client(Access(endpoints(f"127.0.0.1:{free_port()}"))) as client:
         watch = client.watch(timeout_s=0.3)
