@@ -10,7 +10,7 @@ from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder, Event
 from swarm_api.project import deploy as deploy_project
 
-from swarm_cli.actions.show_urls import show_urls
+from swarm_cli.actions.show_urls import show_ports_and_runs, show_urls
 from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
@@ -91,6 +91,8 @@ def deploy(
             wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
         if session.format == "table" and not (dry_run or wait.quiet):
             show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
+            if not wait.detach:
+                show_ports_and_runs(session, running_services(response))
     finally:  # users read the last lines
         for warning in response.held_back:
             warn(warning)

@@ -1,14 +1,21 @@
-"""The URLs that end a deploy."""
+"""The URLs, ports and next runs that end a deploy."""
 
 import contextlib
+from collections.abc import Sequence
 
 from swarm_api.client._polling import poll
 from swarm_api.client.errors import ClientError
+from swarm_api.control_pb2 import Filter
+from swarm_api.objects_pb2 import Service
 from swarm_api.routes_pb2 import ListRoutesResponse
 
+from swarm_cli.actions.show_ports import show_published_ports
+from swarm_cli.render.output import echo
+from swarm_cli.render.runs import next_run
 from swarm_cli.session import Session
 
 _PROBE_WAIT_S = 5.0
+_PLAN_WAIT_S = 1.0
 
 
 def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> None:
@@ -21,6 +28,26 @@ def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> N
 
             warn_of_proxies(answer.proxies)
             print_urls(routes)
+
+
+def show_ports_and_runs(session: Session, service_ids: Sequence[str]) -> None:
+    """Print to standard error when these services run next, and where their published ports answer."""
+    if not service_ids:
+        return
+    with contextlib.suppress(ClientError):
+        for services in poll(lambda: session.client.services.list(Filter(ids=service_ids)), _PLAN_WAIT_S):
+            if not any(map(_awaits_plan, services)):
+                break
+        for service in services:
+            if not _awaits_plan(service) and (text := next_run(service, service.spec.schedule.time_zone)):
+                echo(f"{service.spec.annotations.name}: {text}", err=True)
+        show_published_ports(session, services)
+
+
+def _awaits_plan(service: Service) -> bool:
+    """Say whether the next run is still that of an earlier schedule."""
+    schedule = service.spec.schedule
+    return bool(schedule.expression) and not schedule.suspended and service.schedule_status.schedule != schedule
 
 
 def _probed_routes(session: Session, stack: str, wait_s: float) -> ListRoutesResponse:

@@ -1,5 +1,8 @@
 """The table of a scheduled job's runs."""
 
+import contextlib
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.objects_pb2 import ScheduledRun, Service
 
@@ -45,11 +48,14 @@ def moment(when: Timestamp) -> str:
     return when.ToDatetime().strftime("%Y-%m-%d %H:%M:%S") if when.seconds else ""
 
 
-def next_run(service: Service) -> str:
-    """When a scheduled job runs next, or why it does not."""
+def next_run(service: Service, zone: str = "") -> str:
+    """When a scheduled job runs next, in UTC or in `zone`, or why it does not."""
     if not service.spec.HasField("schedule"):
         return ""
     status = service.schedule_status
     if service.spec.schedule.suspended:
         return "suspended"
+    if zone and status.HasField("next_run_at"):
+        with contextlib.suppress(ZoneInfoNotFoundError):  # this machine may know fewer zones than the manager
+            return f"next run {status.next_run_at.ToDatetime(ZoneInfo(zone)):%Y-%m-%d %H:%M:%S} {zone}"
     return f"next run {moment(status.next_run_at)} UTC" if status.HasField("next_run_at") else status.message

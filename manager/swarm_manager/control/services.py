@@ -22,7 +22,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import NODE, SERVICE, TASK
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.field_diff import changed_fields
-from swarm_api.spec.service_tasks import port_addresses
+from swarm_api.spec.service_tasks import port_addresses, reachable_tasks
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
@@ -51,6 +51,7 @@ from swarm_manager.control.service_updates import (
     with_spec,
 )
 from swarm_manager.control.writes import write
+from swarm_manager.core.orchestrate.readiness.silent_ports import silent_ports_note
 from swarm_manager.core.orchestrate.removals.deferred_removals import without_kept_ports
 from swarm_manager.core.orchestrate.slots.budget import charged
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
@@ -94,7 +95,11 @@ class ServiceRpcs(PreparingServicer):
         view = await self._view()
         service, nodes = find(view, SERVICE, request.id), {node.id: node for node in visible(view, NODE)}
         tasks = view.tasks_of_service(service.id).values()
-        return ListServicePortsResponse(ports=port_addresses(service, tasks, nodes, request.slot))
+        running = [task for task in reachable_tasks(tasks, nodes) if is_wanted(task)]
+        neighbours = ((task, other) for task in running for other in view.tasks_on_node(task.node_id).values())
+        sidecars = [other for task, other in neighbours if other.shares_network_of == task.id and is_wanted(other)]
+        note = silent_ports_note(service.spec.annotations.name, service.spec.endpoint.ports, running + sidecars)
+        return ListServicePortsResponse(ports=port_addresses(service, tasks, nodes, request.slot), note=note or None)
 
     async def CreateService(self, request: CreateServiceRequest) -> CreateServiceResponse:
         """Create a service; the planner creates its tasks."""

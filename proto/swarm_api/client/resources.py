@@ -188,8 +188,12 @@ class Services(Collection[Service, ServiceSpec]):
             from swarm_api.client.compat.service_tasks import service_ports
 
             return service_ports(self._connection, self.get(name), slot)
+        return self.ports_with_note(name, slot).ports
+
+    def ports_with_note(self, name: str, slot: int = 0) -> api.ListServicePortsResponse:
+        """The published ports, and a note if no task listens on one of them."""
         request = api.ListServicePortsRequest(id=name, slot=slot)
-        return self._connection.call(lambda stub: stub.ListServicePorts, request).ports
+        return self._connection.call(lambda stub: stub.ListServicePorts, request)
 
     def get_with_progress(self, name: str) -> api.GetServiceResponse:
         """A service and its progress."""

@@ -6,6 +6,7 @@ Managers apply these rules.  They stand here because a client applies them itsel
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_api.control_pb2 import PortAddress
+from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_STARTING, PortConfig
@@ -35,5 +36,10 @@ def port_addresses(
     for task in running:
         if (node := nodes.get(task.node_id)) is not None:
             for port in (*ports, *task.status.host_ports):
-                yield PortAddress(port=port, address=port.host_ip or node.status.address)
+                found = PortAddress(port=port, address=port.host_ip or node.status.address, node=node_name(node))
+                if port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
+                    found.node_ids.append(node.id)
+                elif port.local == PortConfig.LOCAL_ONLY:
+                    found.node_ids.extend(dict.fromkeys(one.node_id for one in running))
+                yield found
             ports = []

@@ -45,6 +45,7 @@ def test_up_ps_scale_down(folder: Path, cluster: ServedCluster, swarm: Run) -> N
     assert up.err.splitlines() == [
         "myapp_front: 1 of 1 running (done)",
         "myapp_web: 2 of 2 running (done)",
+        "myapp_front: 192.168.0.1:8080->80/tcp",
     ]
     assert [line.split()[1] for line in swarm("ps").out.splitlines()] == [
         "NAME",
