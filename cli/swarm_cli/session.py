@@ -104,9 +104,13 @@ class Session:
         self._client, self.stale = None, True
 
     def close(self) -> None:
-        """Close the client's connection."""
+        """Close the client's connection, and say so if what it has shown is simulated."""
         if self._client is not None:
             self._client.close()
+            if self._client.connection.is_simulated:
+                from swarm_api.text.simulation import SIMULATED_NOTICE
+
+                echo(SIMULATED_NOTICE, err=True)
 
 
 def note_start() -> None:

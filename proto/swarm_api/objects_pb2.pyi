@@ -207,6 +207,7 @@ class NodeDescription(_message.Message):
     SHUTTING_DOWN_FIELD_NUMBER: _builtins.int
     LOG_DRAIN_PROBLEM_FIELD_NUMBER: _builtins.int
     TAKES_REGISTRY_COPIES_FIELD_NUMBER: _builtins.int
+    SIMULATED_FIELD_NUMBER: _builtins.int
     STUCK_TASKS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
@@ -236,6 +237,8 @@ class NodeDescription(_message.Message):
     """why the logs of its tasks do not all reach the drain; empty: they do, or there is none"""
     takes_registry_copies: _builtins.bool
     """as a manager, it would keep copies of registries' images. Since 0.7"""
+    simulated: _builtins.bool
+    """it has no engine, and only pretends to run its tasks. Since 0.7"""
     @_builtins.property
     def platform(self) -> _types_pb2.Platform: ...
     @_builtins.property
@@ -316,11 +319,12 @@ class NodeDescription(_message.Message):
         shutting_down: _builtins.bool = ...,
         log_drain_problem: _builtins.str = ...,
         takes_registry_copies: _builtins.bool = ...,
+        simulated: _builtins.bool = ...,
         stuck_tasks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

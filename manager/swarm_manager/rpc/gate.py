@@ -15,6 +15,7 @@ from typing import Any
 import grpc
 from swarm_api import dispatcher_pb2
 from swarm_api.security.trust_digest import TRUSTED_CA
+from swarm_api.text.simulation import SIMULATED
 
 from swarm_manager.rpc.auth import Authenticate, Caller, Peer, caller_of
 from swarm_manager.rpc.door import Door, Request
@@ -31,11 +32,12 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
     It reads no request, and parses none, before the door has admitted the caller.
     """
 
-    def __init__(self, door: Door, authenticate: Authenticate, trusted_ca: Callable[[], str] = str) -> None:
+    def __init__(self, door: Door, authenticate: Authenticate, trusted_ca: Callable[[], str] = str, is_simulated: Callable[[], bool] = bool) -> None:
         """`trusted_ca` is the digest of the CA certificates that people should trust; they hear it with each answer."""
         self._door = door
         self._authenticate = authenticate
         self._trusted_ca = trusted_ca
+        self._is_simulated = is_simulated
         self._handlers = {path: self._handler(rule) for path, rule in door.rules.items()}
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -84,7 +86,8 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         peer = Peer(certificates[0], context.invocation_metadata() or (), rule.path, context.peer())
         caller = await caller_of(peer, self._authenticate)
         if caller.keeps_ca_certificates:
-            context.set_trailing_metadata(((TRUSTED_CA, self._trusted_ca()),))
+            simulated = [(SIMULATED, "true")] if self._is_simulated() else []
+            context.set_trailing_metadata(((TRUSTED_CA, self._trusted_ca()), *simulated))
         remaining_s = context.time_remaining()
         deadline = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
         if rule.request_streams:

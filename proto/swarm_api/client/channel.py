@@ -60,6 +60,7 @@ from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
 from swarm_api.releases import FIRST_VERSION, RELEASE, Release, cluster_version
 from swarm_api.security.trust_digest import TRUSTED_CA
+from swarm_api.text.simulation import SIMULATED
 
 CALL_BUDGET_S = 4.0  # "no manager answers" must appear within five seconds, including the start of Python
 WAIT_BUDGET_S = 30.0  # of each call of a wait: the work goes on through a failover or a restart, so the wait does too
@@ -152,6 +153,7 @@ class ManagerConnection:
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
+        self.is_simulated = False  # the last manager said that the nodes run no containers
         self.written_version = 0  # of the latest write to services
         self._channels: dict[int, grpc.Channel] = {}
         self._stubs: dict[int, ControlStub] = {}
@@ -282,7 +284,8 @@ class ManagerConnection:
                 else:
                     self._preferred = index
                     self._was_answered = True
-                    self.trusted_ca = _trusted_ca(call)
+                    self.trusted_ca = _trailer(call, TRUSTED_CA)
+                    self.is_simulated = bool(_trailer(call, SIMULATED))
                     self.on_answer()
                     return response
             attempts.pause()
@@ -362,10 +365,10 @@ class ManagerConnection:
         return 0 if found is None else order[found]
 
 
-def _trusted_ca(call: grpc.Call) -> str:
-    """Which CA certificates the manager wants the caller to trust."""
+def _trailer(call: grpc.Call, wanted: str) -> str:
+    """Return a value of the trailing metadata; empty if the manager sent none."""
     for key, value in call.trailing_metadata() or ():
-        if key == TRUSTED_CA:
+        if key == wanted:
             return value if isinstance(value, str) else value.decode()
     return ""
 

@@ -60,7 +60,7 @@ def task_part(view: View, node_id: str, before: TaskPart, data_version: object) 
         stale_files, stale_logins = files.keys() - before.files.keys(), changed
     else:
         stale_files, stale_logins = set(files), changed.union(tasks)
-    items = {TASK_KEY + task_id: _task(tasks.get(task_id), hostname) for task_id in changed}
+    items = {TASK_KEY + task_id: _task(view, tasks.get(task_id), hostname) for task_id in changed}
     items |= dict.fromkeys(before.files.keys() - files.keys())
     items |= {key: _file(view, key) for key in stale_files}
     items |= {REGISTRY_KEY + task_id: None for task_id in stale_logins}
@@ -95,9 +95,12 @@ def needs_of(view: View, task: Task) -> list[Assignment]:
     return [*filter(None, files), *_registries(view, [task])]
 
 
-def _task(task: Task | None, hostname: str) -> Assignment | None:
+def _task(view: View, task: Task | None, hostname: str) -> Assignment | None:
     if task is not None and is_assigned(task) and (is_live(task) or is_kept(task)):
-        return Assignment(task=as_sent(task, hostname))
+        sent = as_sent(task, hostname)
+        if view.is_simulated(task.node_id) and view.is_end_awaited(task.service_annotations.name):
+            sent.of_job = True  # it has no program that could end, so its node has to be told
+        return Assignment(task=sent)
     return None
 
 

@@ -13,7 +13,7 @@ from swarm_manager.core.cluster.api_ports import failed_calls
 from swarm_manager.core.cluster.lost_quorum import locked_out, names_of, quorum_remedy
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.cluster.warnings import MIN_SILENCE_S, Clocks, is_linked
-from swarm_manager.core.overview.notices import notices
+from swarm_manager.core.overview.notices import notices, simulation_notices
 from swarm_manager.core.overview.problems import QUORUM_LOST, Finding, found, sentence
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import timestamp
@@ -71,7 +71,7 @@ def cluster_row(view: View, managers: Managers, other_notices: Sequence[Problem]
         manager_id=managers.own_id,
         version=VERSION,
         stale_since=timestamp(managers.stale_since_ns) if managers.stale_since_ns else None,
-        notices=[*notices(view, managers.members), *other_notices],
+        notices=[*simulation_notices(view, managers.own_id), *notices(view, managers.members), *other_notices],
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from swarm_api.defaults import CONFIG_FILE
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.raft_pb2 import ManagerReport
+from swarm_api.text.simulation import SIMULATED_NOTICE
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.cluster.image_copies import all_needs, uncopied
@@ -30,6 +31,13 @@ def notices(view: View, members: Sequence[Health]) -> Iterator[Problem]:
     timeouts_s = {key: report.election_timeout_s for key, report in reports.items() if report.election_timeout_s}
     if len(set(timeouts_s.values())) > 1:
         yield found(_different_timeouts(view, timeouts_s)).problem
+
+
+def simulation_notices(view: View, own_id: str) -> Iterator[Problem]:
+    """Yield a notice if the node of the manager that answers is simulated."""
+    if view.is_simulated(own_id):
+        problem = Problem(kind="simulated", severity=SEVERITY_WARNING, title="Simulation", reason=SIMULATED_NOTICE)
+        yield found(problem).problem
 
 
 def copy_notices(view: View, now_ns: int) -> list[Problem]:

@@ -157,6 +157,15 @@ class View:
         """What the tasks assigned to a node take of it."""
         return self.loads.get(node_id, NO_LOAD)
 
+    def is_simulated(self, node_id: str) -> bool:
+        """Say whether the node only pretends to run its tasks."""
+        return node_id in self.nodes and self.nodes[node_id].description.simulated
+
+    def is_end_awaited(self, name: str) -> bool:
+        """Say whether a service depends on the completion of the service with this name."""
+        needs = (need for key in self.dependents.get(name, ()) for need in self.services[key].spec.depends_on)
+        return any(need.service == name and need.condition == need.CONDITION_COMPLETED for need in needs)
+
     def node_is_gone(self, node_id: str) -> bool:
         """Whether the node was removed or is down, so that what runs on it is unknown."""
         node = self.nodes.get(node_id)

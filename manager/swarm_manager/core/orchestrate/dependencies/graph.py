@@ -24,11 +24,7 @@ def all_dependencies(service: Service, find: Callable[[str], Service | None]) ->
 
 def runs_once(view: View, service: Service) -> bool:
     """Say whether the service is like a migration: others wait for its end, and do not call it."""
-    name = name_of(service)
-    needs = (need for key in view.dependents.get(name, ()) for need in view.services[key].spec.depends_on)
-    return is_job(service.spec) or any(
-        need.service == name and need.condition == need.CONDITION_COMPLETED for need in needs
-    )
+    return is_job(service.spec) or view.is_end_awaited(name_of(service))
 
 
 def restarted_with(view: View, service: Service) -> list[Service]:
