@@ -43,6 +43,7 @@ _HARNESS = ("bench", "testbed", "tests", "examples")
 # Simulated workers are made of the worker's inner classes, which differ between versions. The checkout's fit those of
 # 0.6.0, whose own simulated workers wait for no other node.
 _FAKE_WORKERS = "bench/fake_workers.py"
+_SIMULATION = "swarm_worker/simulation"  # what they are made of; 0.6.0 lacks it
 _RELEASE_0_6 = "9bdf0f84"
 _USAGE_ERROR = 2
 
@@ -110,6 +111,8 @@ def _build_commit(commit: str, folder: Path) -> Version:
     harness = _copy_harness(folder / "harness")
     if (folder / _FAKE_WORKERS).exists() and not _has_fake_workers_of_0_6(commit):
         shutil.copy(folder / _FAKE_WORKERS, harness / _FAKE_WORKERS)
+    if not (build.folder / _SIMULATION).exists():
+        shutil.copytree(CHECKOUT / "worker" / _SIMULATION, build.folder / _SIMULATION)
     return Version(commit, build.folder, harness)
 
 

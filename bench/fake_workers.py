@@ -1,11 +1,7 @@
 """Many workers without engines, in one process: real certificates, real sessions, and tasks that only pretend to run.
 
-Each worker joins with a token, opens a session of its own over a connection of its own with the worker's own code
-(`manager_link.session`), heartbeats, and follows the leader wherever it goes.  What it is to run, it reports as
-STARTING, and after `start_s` as RUNNING, as a worker does whose engine takes that long; what it is to stop, it
-reports as stopped.  Like a worker, it waits for the other nodes before a task with a network starts or stops, and
-repeats all statuses in a session that was not resumed.  It drops what all nodes of a network are sent: a copy for
-each worker would fill the machine's memory.  Asked to probe the targets of routes, it says that it has reached them.
+Each is the product's simulated worker (`swarm_worker.simulation`). It joins with a token, opens a session of its own
+over a connection of its own, heartbeats, and follows the leader wherever it goes.
 
 The parent writes a `Wanted` as one line of JSON to stdin, later the number of workers that are to fall silent;
 a line of JSON (`Standing`) comes back whenever something changed.  The process ends with its stdin.
@@ -19,35 +15,32 @@ import os
 import random
 import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from dataclasses import asdict, dataclass, replace
-from itertools import takewhile
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import grpc
 import structlog
 from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.manager_channel import is_retried
-from swarm_api.defaults import LOAD_PERIOD_S, MAX_DRAIN_S, MAX_START_DELAY_S
+from swarm_api.defaults import LOAD_PERIOD_S
 from swarm_api.dispatcher_pb2 import SessionMessage, TaskReport
 from swarm_api.ids import new_id
-from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
 from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials
 from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import TaskState
-from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
+from swarm_worker.core.assignments import Verdict
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.errors import CallError
-from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
-from swarm_worker.manager_link.contact import LeaderContact
 from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels
+from swarm_worker.simulation.agent import CPUS, MEMORY_BYTES, SimulatedAgent
+from swarm_worker.simulation.answers import answer
 
 if TYPE_CHECKING:
     from swarm_api.ca_pb2_grpc import CaAsyncStub
@@ -56,8 +49,6 @@ JOINS_AT_ONCE = 16
 JOIN_S = 60.0
 TELL_PERIOD_S = 0.05
 LIVES_S = (1.0, 8.0)  # at least and at most
-DRAIN_S = 1.0
-SHARED_KINDS = ("gateway", "endpoint", "service", "port", "route", "certificate", "proxy")
 
 
 @dataclass(frozen=True)
@@ -109,139 +100,51 @@ class _AcknowledgedReports(PendingReports):
                 self.running.discard(report.task_id)
 
 
-class FakeWorker:
-    """One worker; see `session.TaskAgent`."""
+class FakeWorker(SimulatedAgent):
+    """A simulated worker that counts what it gets, has a load, and whose tasks may fail for a while."""
 
     def __init__(self, name: str, start_s: float, unrest_s: float = 0.0) -> None:
-        self.description = NodeDescription(hostname=name, raftswarm_version="fake")
-        self.description.resources.nano_cpus = 16 * 10**9
-        self.description.resources.memory_bytes = 64 << 30
-        self.description.platform.os, self.description.platform.architecture = "linux", "amd64"
-        self.described = asyncio.Event()
-        self.described.set()
-        self.has_updates = asyncio.Event()
-        self.has_applied = asyncio.Event()
-        self.start_barrier, self.drain_barrier = Barrier(MAX_START_DELAY_S), Barrier(MAX_DRAIN_S)
-        self._waits: dict[str, asyncio.Task[None]] = {}  # for the other nodes, by the id of the task
-        self.contact = LeaderContact(Path(os.devnull), is_needed=lambda: False, on_silence=lambda _: None)
-        self.acknowledged = _AcknowledgedReports()
-        self.reports: PendingReports = self.acknowledged
-        self._start_s = start_s
-        self._calm_at = time.monotonic() + unrest_s
-        self.assignments = AssignmentSet()
-        self._reported: dict[str, int] = {}  # the last state of each task
+        super().__init__(NodeDescription(hostname=name, raftswarm_version="fake"), start_s)
+        self.reports = self.acknowledged = _AcknowledgedReports()
         self.opened = self.received = 0
+        self._calm_at = time.monotonic() + unrest_s
         self._load, self._next_load_at = NodeLoad(), 0.0
 
     def load(self) -> NodeLoad:
         """Return an invented reading, and a new one as often as a real worker has one."""
         if time.monotonic() >= self._next_load_at:
             self._next_load_at = time.monotonic() + LOAD_PERIOD_S
-            self._load = NodeLoad(cpus=16, memory_bytes=64 << 30, disk_bytes=500 << 30, used_disk_bytes=100 << 30)
+            self._load = NodeLoad(cpus=CPUS, memory_bytes=MEMORY_BYTES, disk_bytes=500 << 30, used_disk_bytes=100 << 30)
             self._load.used_millicpus = random.randrange(1000, 12_000)
-            self._load.used_memory_bytes = min(1 + len(self._reported), 64) << 30
+            self._load.used_memory_bytes = min(1 + len(self._states), 64) << 30
         return self._load
 
     def apply(self, message: SessionMessage) -> Verdict:
-        """Take the orders of a message."""
         self.received += len(message.set)
-        message = _without_shared_items(message)
-        verdict = self.assignments.apply(message)
-        if verdict is Verdict.APPLIED:
-            self.assignments.programmed = self.assignments.stored = self.assignments.received
-            self.has_applied.set()
-            self.opened += message.full
-            if asks_for_all_statuses(message):
-                for task_id in self._reported:
-                    self._report(task_id)
-            for item in message.set:
-                if item.WhichOneof("item") == "task":
-                    self._pursue(item.task)
-            for task_id in [i for i in self._reported if f"task/{i}" not in self.assignments.items]:
-                self._forget(task_id)
+        verdict = super().apply(message)
+        self.opened += verdict is Verdict.APPLIED and message.full
         return verdict
 
-    def _pursue(self, task: Task) -> None:
-        if task.desired_state > TaskState.TASK_STATE_RUNNING:
-            if task.networks and self._reached(task.id) == TaskState.TASK_STATE_RUNNING:
-                self._wait(task.id, self._drain(task.id))
-            else:
-                self._reach(task.id, TaskState.TASK_STATE_SHUTDOWN)
-        elif task.desired_state < TaskState.TASK_STATE_RUNNING:
-            self._reach(task.id, task.desired_state)
-        elif not task.networks:
-            self._start(task.id)
-        elif self._reached(task.id) < TaskState.TASK_STATE_STARTING:
-            self._reach(task.id, TaskState.TASK_STATE_READY)
-            self._wait(task.id, self._start_when_known(task.id))
+    def _run(self, task: Task) -> None:
+        super()._run(task)
+        if (lives_s := random.uniform(*LIVES_S)) < self._calm_at - time.monotonic():
+            self._end_after(lives_s, task.id, TaskState.TASK_STATE_FAILED)
 
-    def _wait(self, task_id: str, step: Coroutine[Any, Any, None]) -> None:
-        self._stop_waiting(task_id)
-        self._waits[task_id] = asyncio.create_task(step)
-
-    def _stop_waiting(self, task_id: str) -> None:
-        if waiting := self._waits.pop(task_id, None):
-            waiting.cancel()
-
-    async def _drain(self, task_id: str) -> None:
-        await asyncio.gather(self.drain_barrier.wait(), asyncio.sleep(DRAIN_S))
-        self._reach(task_id, TaskState.TASK_STATE_SHUTDOWN)
-
-    async def _start_when_known(self, task_id: str) -> None:
-        await self.start_barrier.wait()
-        self._start(task_id)
-
-    def _start(self, task_id: str) -> None:
-        if self._reached(task_id) < TaskState.TASK_STATE_STARTING:
-            self._reach(task_id, TaskState.TASK_STATE_STARTING)
-            asyncio.get_running_loop().call_later(self._start_s, self._run, task_id)
-
-    def _run(self, task_id: str) -> None:
-        if self._reached(task_id) == TaskState.TASK_STATE_STARTING:
-            self._reach(task_id, TaskState.TASK_STATE_RUNNING)
-            if (lives_s := random.uniform(*LIVES_S)) < self._calm_at - time.monotonic():
-                asyncio.get_running_loop().call_later(lives_s, self._fail, task_id)
-
-    def _fail(self, task_id: str) -> None:
-        if self._reached(task_id) == TaskState.TASK_STATE_RUNNING:
-            self._reach(task_id, TaskState.TASK_STATE_FAILED)
-
-    def _reached(self, task_id: str) -> int:
-        return self._reported.get(task_id, TaskState.TASK_STATE_ASSIGNED)
-
-    def _reach(self, task_id: str, state: int) -> None:
-        if self._reached(task_id) >= state:
-            return
-        self._reported[task_id] = state
-        self._report(task_id)
-
-    def _report(self, task_id: str) -> None:
-        state = self._reported[task_id]
-        status = TaskStatus(state=state, message="pretended")  # type: ignore[arg-type]  # a TaskState
-        status.timestamp.FromNanoseconds(time.time_ns())
-        self.reports.add(task_id, status)
-        self.has_updates.set()
+    def _status(self, state: TaskState.ValueType) -> TaskStatus:
+        status = super()._status(state)
+        status.interrupted, status.err = False, ""  # here a failure is the task's own
+        return status
 
     def _forget(self, task_id: str) -> None:
-        del self._reported[task_id]
-        self._stop_waiting(task_id)
-        self.reports.forget(task_id)
+        super()._forget(task_id)
         self.acknowledged.running.discard(task_id)
 
 
-def _without_shared_items(message: SessionMessage) -> SessionMessage:
-    """Cut the message after the node's own items, which the leader sends first. Return a copy of that size."""
-    own = list(takewhile(lambda item: item.WhichOneof("item") not in SHARED_KINDS, message.set))
-    del message.set[len(own) :]
-    return SessionMessage.FromString(message.SerializeToString())
-
-
-async def _answer(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """Answer a call of the leader; a probe makes no connection."""
+def _answer_probes(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """Answer only probes of routes. Workers that claim to have every image would change what a deploy does."""
     if rpc != "ProbeRoutes":
         raise CallError(grpc.StatusCode.UNIMPLEMENTED, "A simulated worker has no engine.")
-    targets = ProbeRoutesRequest.FromString(await anext(requests)).targets
-    yield ProbeRoutesResponse(outcomes=[ProbeRoutesResponse.OUTCOME_REACHED] * len(targets)).SerializeToString()
+    return answer(rpc, requests)
 
 
 class _Crew:
@@ -282,7 +185,7 @@ class _Crew:
             node_address="127.0.0.1",
             on_managers=lambda _: None,
             on_node=lambda _: None,
-            on_dial=Tunnels(lambda address: open_tunnel_channel(address, own), _answer).dial,
+            on_dial=Tunnels(lambda address: open_tunnel_channel(address, own), _answer_probes).dial,
             load=worker.load,
         )
         self._workers[asyncio.create_task(session.run())] = worker, session

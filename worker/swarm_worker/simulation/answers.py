@@ -1,4 +1,4 @@
-"""What a simulated node answers when a manager calls it: it has every image, and every route's target answers."""
+"""What a simulated node answers when a manager calls it: it has every image, no files, and reaches every route."""
 
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -10,6 +10,8 @@ from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_worker.errors import CallError
+
+_ABOUT_FILES = ("InspectMountSources", "PreviewFiles", "EraseVolume")  # an empty message says that there are none
 
 
 async def answer(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
@@ -23,6 +25,8 @@ async def answer(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[byt
     elif rpc == "ResolveImage":
         name = ResolveImageRequest.FromString(await anext(requests)).image
         yield ResolveImageResponse(digest=_digest_of(name)).SerializeToString()
+    elif rpc in _ABOUT_FILES:
+        yield b""
     else:
         raise CallError(grpc.StatusCode.FAILED_PRECONDITION, "A simulated node has no engine.")
 
