@@ -15,11 +15,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
 from itertools import pairwise
 from pathlib import Path
+from textwrap import indent
 
 from testbed import cgroup, requirements
 from testbed.cluster import Testbed
@@ -29,6 +30,7 @@ from testbed.host import Host
 from testbed.images.catalogue import EXAMPLE_IMAGES, build
 from testbed.layout import CHECKOUT, default_name
 from testbed.process import wait_until
+from testbed.simulated import SimulatedCluster, simulated_cluster
 from testbed.site import Session, Site
 from testbed.swarm import Swarm
 from testbed.visitor import Visitor
@@ -41,6 +43,9 @@ Runs the main job on this machine: four hosts, three of them managers, and the c
   scripts/demo down      remove every trace of it
   scripts/demo --check   do all of it on hosts of its own, assert every step, kill the leading manager in between,
                          clean up; exit code 0, or 1 and what failed
+  scripts/demo --simulated
+                         without root or Docker: real managers whose nodes run no containers. It deploys the example
+                         and kills the leader; on a terminal, the cluster then stays until you press Enter
 """
 DEFAULT_NAME = "demo"
 HOSTS = 4
@@ -81,10 +86,15 @@ class Answer:
 
 def main(argv: list[str] | None = None) -> int:
     """Run the demo; returns the exit code. What failed is one sentence on stderr."""
-    options = _parser().parse_args(argv)
+    parser = _parser()
+    options = parser.parse_args(argv)
+    if options.simulated and (options.action != "up" or options.engine):
+        parser.error("--simulated has no hosts and no engine, and ends with this command: give it alone")
     requirements.add_sbin_to_path()
     try:
-        if options.action == "down":
+        if options.simulated:
+            _simulate(stays=sys.stdin.isatty() and not options.check)
+        elif options.action == "down":
             _down(Testbed(options.name))
         elif options.action == "link":
             print(_login_link(Testbed(options.name)))
@@ -96,7 +106,10 @@ def main(argv: list[str] | None = None) -> int:
         print(f"demo: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("\ndemo: interrupted; run it again to continue, or `scripts/demo down` to remove all", file=sys.stderr)
+        if not options.simulated:
+            print(
+                "\ndemo: interrupted; run it again to continue, or `scripts/demo down` to remove all", file=sys.stderr
+            )
         return 130
     return 0
 
@@ -139,6 +152,37 @@ def _check(testbed: Testbed, engine: str | None) -> None:
     print("demo: all checks passed")
 
 
+def _simulate(*, stays: bool) -> None:
+    """Deploy on simulated nodes, kill the leader's node, and assert that the others take over."""
+    _set_up("simulated")
+    program = Path(os.environ.get("RAFTSWARM_VENV") or CHECKOUT / ".venv", "bin", "swarm-cli")
+    wanted = sum(REPLICAS.values())
+    with ExitStack() as stack:
+        with _step("starting three real managers and four simulated nodes, on which no container runs"):
+            cluster = stack.enter_context(simulated_cluster(program))
+        with _step(f"deploying {COMPOSE.relative_to(CHECKOUT)}"):
+            cluster.cli("stack", "deploy", "-c", COMPOSE, STACK)
+        _expect(running_tasks(cluster) == wanted, f"{wanted} tasks are reported as running")
+        print(indent(cluster.cli("stack", "ps", STACK).stdout, "    "), end="")
+        with _step("killing the leading manager with kill -9, and scaling the workers by the new leader"):
+            killed = cluster.order("kill-manager leader")
+            cluster.cli("service", "scale", f"{STACK}_worker={REPLICAS['worker'] + 2}")
+        _expect(running_tasks(cluster) == wanted + 2, f"{wanted + 2} tasks are reported as running")
+        print(indent(cluster.cli("node", "ls").stdout, "    "), end="")
+        cluster.order(f"start {killed}")
+        print(f"demo: the simulated cluster has survived the loss of its leader, {killed}")
+        if stays:
+            print(f"\nIn another terminal:\n\nexport SWARM_TOKEN={cluster.token}\n{program} status\n")
+            print(f"This link opens its web page, once:\n\n{cluster.link}\n\nPress Enter to remove the cluster.")
+            sys.stdin.readline()
+
+
+def running_tasks(cluster: SimulatedCluster) -> int:
+    """Count the example's tasks that are reported as running."""
+    tasks = json.loads(cluster.cli("stack", "ps", STACK, "--format", "json").stdout)["tasks"]
+    return sum(task["status"]["state"] == "TASK_STATE_RUNNING" for task in tasks)
+
+
 def _down(testbed: Testbed) -> None:
     requirements.check()
     with _step(f"removing the hosts of {testbed.layout.name}"):
@@ -165,10 +209,14 @@ def _bring_up(testbed: Testbed, engine: str | None) -> Swarm:
 
 
 def _install() -> None:
-    done = subprocess.run([CHECKOUT / "scripts" / "setup", "demo"], check=False)
+    _set_up("demo")
+    requirements.check()
+
+
+def _set_up(purpose: str) -> None:
+    done = subprocess.run([CHECKOUT / "scripts" / "setup", purpose], check=False)
     if done.returncode != 0:
         sys.exit(1)  # the set-up has said why
-    requirements.check()
 
 
 def _wait_for_replicas(swarm: Swarm, count: int) -> None:
@@ -384,6 +432,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("action", nargs="?", choices=["up", "link", "down"], default="up", help="default: up")
     parser.add_argument("--check", action="store_true", help="assert every step, with a fault in between, and clean up")
+    parser.add_argument("--simulated", action="store_true", help="real managers, and nodes that run no containers")
     parser.add_argument(
         "--name",
         default=default_name(DEFAULT_NAME),

@@ -96,6 +96,15 @@ def test_the_lines_work_in_their_order_and_harm_nothing(testbed, tmp_path, relea
             assert station.run(OWN_DOCKER, user="root") == own_docker
 
 
+def test_the_simulated_demo_and_its_example_need_no_root():
+    with workstation("bookworm") as station:
+        station.run("scripts/setup python")  # a bare Debian lacks python3-venv, which only root can install
+        station.run("rm -r /usr/bin/sudo .venv", user="root")
+
+        assert "has survived" in station.run("scripts/demo --simulated")
+        station.run(documented("In tests", "examples/grpc/README.md"))
+
+
 def test_a_copied_clone_runs_its_own_code():
     with workstation("bookworm") as station:
         station.run("scripts/setup python")

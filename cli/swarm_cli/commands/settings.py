@@ -17,8 +17,8 @@ from swarm_cli import compat
 from swarm_cli.commands import machines
 from swarm_cli.commands.backup import backup, restore
 from swarm_cli.commands.log_drain import log_drain
-from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.commands.simulate import simulate
+from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, SIZE, Number, ParamType

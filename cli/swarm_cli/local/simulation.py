@@ -42,7 +42,7 @@ class Simulation:
     def obey(self, order: str) -> str:
         """Carry out an order, and return the name of its node. Raises CliError and the client's errors."""
         words = order.split()
-        if words[0] not in _ACTIONS or len(words) != 2:  # noqa: PLR2004 - an action and a node
+        if words[0] not in _ACTIONS or len(words) != 2:
             raise CliError(f"{order.strip()!r} is not an order; give {ORDERS}.")
         action, name = words
         assert self._process.stdin is not None
@@ -75,7 +75,7 @@ def simulation() -> Iterator[Simulation]:
         raise CliError("The managers need os.memfd_create, which this Python lacks; use your distribution's Python.")
     command = [sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "swarm_worker.simulation"]
     # In a session of its own, it outlives a signal to our process group, and can clean up.
-    with subprocess.Popen(  # noqa: S603 - our own program
+    with subprocess.Popen(
         command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
     ) as process:
         try:

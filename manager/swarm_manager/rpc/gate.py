@@ -32,7 +32,13 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
     It reads no request, and parses none, before the door has admitted the caller.
     """
 
-    def __init__(self, door: Door, authenticate: Authenticate, trusted_ca: Callable[[], str] = str, is_simulated: Callable[[], bool] = bool) -> None:
+    def __init__(
+        self,
+        door: Door,
+        authenticate: Authenticate,
+        trusted_ca: Callable[[], str] = str,
+        is_simulated: Callable[[], bool] = bool,
+    ) -> None:
         """`trusted_ca` is the digest of the CA certificates that people should trust; they hear it with each answer."""
         self._door = door
         self._authenticate = authenticate

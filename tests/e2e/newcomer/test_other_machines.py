@@ -40,6 +40,7 @@ def test_the_demo_says_why_it_cannot_run_before_it_installs(tmp_path, confinemen
     (sentence,) = done.stderr.splitlines()
     assert reason in sentence
     assert "uv tool install" in sentence
+    assert ("scripts/demo --simulated" in sentence) == (not programs)  # it needs Linux and a recent Python too
     assert done.stdout == ""
     assert not (tmp_path / "apt-get.called").exists()
 

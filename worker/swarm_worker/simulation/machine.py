@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from swarm_api.node_pb2 import InitRequest, InitResponse
 from swarm_api.node_paths import NodePaths
+from swarm_api.node_pb2 import InitRequest, InitResponse
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.releases import VERSION
 from swarm_api.security.identity import NodeCredentials
@@ -108,7 +108,7 @@ class Machine:
         flags = [f"--state-dir={self.paths.state_dir}", f"--run-dir={self.paths.run_dir}", f"--config={self._config}"]
         with self._log.open("ab") as log:
             argv = [*python, "-m", "swarm_manager.main", command, *flags]
-            return subprocess.Popen(argv, stdin=pipes, stdout=pipes, stderr=log, preexec_fn=_die_with_parent)  # noqa: S603, PLW1509 - our own program, and one system call
+            return subprocess.Popen(argv, stdin=pipes, stdout=pipes, stderr=log, preexec_fn=_die_with_parent)
 
 
 def _die_with_parent() -> None:

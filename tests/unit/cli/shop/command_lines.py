@@ -291,6 +291,7 @@ LEFT_OUT = {
         "recover",
         "unlock",
     ),
+    "It starts a cluster of its own; test_simulation.py runs it.": ("cluster simulate",),
     "They change other machines over ssh.": (
         "cluster up",
         "cluster add",
