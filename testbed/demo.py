@@ -180,7 +180,7 @@ def _simulate(*, stays: bool) -> None:
 def running_tasks(cluster: SimulatedCluster) -> int:
     """Count the example's tasks that are reported as running."""
     tasks = json.loads(cluster.cli("stack", "ps", STACK, "--format", "json").stdout)["tasks"]
-    return sum(task["status"]["state"] == "TASK_STATE_RUNNING" for task in tasks)
+    return sum(task["status"]["state"] == "running" for task in tasks)
 
 
 def _down(testbed: Testbed) -> None:

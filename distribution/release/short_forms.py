@@ -32,7 +32,7 @@ SIDE_BY_SIDE = {
     "postgres": "scripts/soak postgres -k commands_of_the_readme",
     "python": "scripts/soak python 3.14 tests/released tests/unit/worker",
     "kernels": "scripts/soak kernels -k 'bookworm and just_booted'",
-    "readme": "scripts/soak readme -k copied_clone",
+    "readme": "scripts/soak readme -k 'copied_clone or need_no_root'",
     "oracle": "SOAK_SEED=0 SOAK_ROUNDS=6 scripts/soak oracle -k is_in_the_manual",
     "distance": "scripts/soak distance -k far_managers",
     "firewalls": "scripts/soak firewalls -k 'not off'",

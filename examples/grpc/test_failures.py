@@ -4,6 +4,7 @@ import time
 from pathlib import Path
 
 from swarm_api.client import Client
+from swarm_api.objects_pb2 import REACHABILITY_REACHABLE
 from swarm_api.project import deploy, load
 from swarm_api.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY, TASK_STATE_RUNNING
 
@@ -34,7 +35,7 @@ def test_a_deploy_needs_no_particular_manager(cluster):
         assert client.info().leader_id != client.nodes.get(first).id
 
         cluster.order(f"start {first}")
-        wait_until(lambda: all(manager.reachable for manager in client.info().managers))
+        wait_until(lambda: all(manager.reachability == REACHABILITY_REACHABLE for manager in client.info().managers))
         cluster.order("kill-manager leader")  # the quorum now needs the manager that has returned
         client.stacks.remove("shop")
 

@@ -45,7 +45,7 @@ def address_for_user(found: PortAddress, entrance: Entrance) -> tuple[str, int]:
 def show_published_ports(session: Session, services: Iterable[Service]) -> None:
     """Print the published ports of services, and the manager's notes about those on which nothing listens."""
     publishing = [service for service in services if service.spec.endpoint.ports]
-    if not publishing:
+    if not publishing or session.client.connection.is_simulated:
         return
     client = session.client
     with contextlib.suppress(ClientError):  # the command has done its work

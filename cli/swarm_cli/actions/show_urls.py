@@ -20,6 +20,8 @@ _PLAN_WAIT_S = 1.0
 
 def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> None:
     """Print the URLs of a stack's routes, if it has any. `awaits_probes` gives the nodes a moment to try them."""
+    if session.client.connection.is_simulated:
+        return
     # The deploy has succeeded, also if this manager is too old to list routes or has just failed.
     with contextlib.suppress(ClientError):
         answer = _probed_routes(session, stack, _PROBE_WAIT_S if awaits_probes else 0.0)

@@ -11,7 +11,6 @@ from swarm_api.client._polling import poll
 from swarm_api.client.access import Access, Credentials, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.client.user_token import make_user_token
-from swarm_api.naming import node_name
 from swarm_api.security.identity import new_key_and_csr
 
 from swarm_cli.errors import CliError
@@ -53,7 +52,7 @@ class Simulation:
     def _leader(self) -> str:
         access = Access(tuple(Endpoint(address, self._credentials) for address in self.managers))
         with Client(access, budget_s=_WAIT_S / 2) as client:
-            return node_name(client.nodes.get(client.info().leader_id))
+            return client.nodes.get(client.info().leader_id).description.hostname
 
     def _answer(self) -> dict[str, str]:
         assert self._process.stdout is not None

@@ -44,7 +44,7 @@ def cluster():
 
 
 def tasks_of(cluster, stack):
-    return json.loads(cluster.cli("stack", "ps", stack, "--all", "--format", "json").stdout)["tasks"]
+    return json.loads(cluster.cli("stack", "ps", stack, "--format", "json").stdout)["tasks"]
 
 
 def test_the_example_is_deployed_without_a_build(cluster):
@@ -61,8 +61,10 @@ def test_the_overview_of_the_page_says_so_too(cluster):
     assert SIMULATED_NOTICE in " ".join(cluster.cli("status").stdout.split())
 
 
-def test_a_deploy_names_no_url(cluster):
-    assert "://" not in cluster.cli("stack", "deploy", "-c", COMPOSE, "rnn").stdout
+def test_a_deploy_names_no_url_and_no_port(cluster):
+    done = cluster.cli("stack", "deploy", "-c", COMPOSE, "rnn")
+    assert "://" not in done.stdout
+    assert done.stderr == f"{SIMULATED_NOTICE}\n"
 
 
 @pytest.mark.parametrize(
@@ -88,10 +90,10 @@ def test_jobs_and_awaited_services_complete(cluster, tmp_path):
     done = cluster.cli("stack", "deploy", "-c", tmp_path / "compose.yaml", "app")
     states = {task["service_annotations"]["name"]: task["status"]["state"] for task in tasks_of(cluster, "app")}
     assert states == {
-        "app_migrate": "TASK_STATE_COMPLETE",
-        "app_job": "TASK_STATE_COMPLETE",
-        "app_db": "TASK_STATE_RUNNING",
-        "app_web": "TASK_STATE_RUNNING",
+        "app_migrate": "complete",
+        "app_job": "complete",
+        "app_db": "running",
+        "app_web": "running",
     }
     assert "Warning" not in done.stderr
 
@@ -120,9 +122,9 @@ def test_the_programs_of_the_example_run_against_it(cluster, tmp_path, program):
 
 def test_the_tasks_of_a_node_that_returns_at_once_are_replaced(cluster):
     def running():
-        return {task["id"]: task for task in tasks_of(cluster, "rnn") if task["status"]["state"].endswith("RUNNING")}
+        return {task["id"]: task for task in tasks_of(cluster, "rnn") if task["status"]["state"] == "running"}
 
-    node_id = json.loads(cluster.cli("node", "inspect", "n4").stdout)[0]["id"]
+    node_id = cluster.cli("node", "inspect", "n4", "--format", "{{.id}}").stdout.strip()
     lost = {task_id for task_id, task in running().items() if task["node_id"] == node_id}
     assert lost
     cluster.order("kill n4")
