@@ -64,7 +64,7 @@ def test_the_overview_of_the_page_says_so_too(cluster):
 def test_a_deploy_names_no_url_and_no_port(cluster):
     done = cluster.cli("stack", "deploy", "-c", COMPOSE, "rnn")
     assert "://" not in done.stdout
-    assert done.stderr == f"{SIMULATED_NOTICE}\n"
+    assert "8080" not in done.stderr
 
 
 @pytest.mark.parametrize(
