@@ -17,6 +17,7 @@ from swarm_api.client.access import (
 from swarm_api.client.access import context as find_context
 from swarm_api.files.bounded_file import read_bounded
 
+from swarm_cli.actions._manager_addresses import addresses_to_pass_on
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
 from swarm_cli.local import contexts
@@ -56,7 +57,8 @@ def create(name: str, user: str | None) -> None:
     key_pem, csr_pem = new_key_and_csr()
     session = current()
     issued = session.client.user_certificate(csr_pem, user or "", f"context {name}")
-    addresses = parse_addresses(session.managers) or tuple(peer.address for peer in issued.managers)
+    advertised = (peer.address for peer in issued.managers)
+    addresses = parse_addresses(session.managers) or addresses_to_pass_on(session, advertised)
     contexts.store(made, addresses, Credentials(issued.ca_pem, issued.certificate_pem, key_pem))
     echo(f"Context {name} created; use it with --context {name}, or 'swarm-cli context use {name}'.")
 

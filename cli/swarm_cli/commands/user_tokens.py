@@ -9,6 +9,7 @@ from swarm_api.client.user_token import USER_TOKEN_DAYS, make_user_token
 from swarm_api.control_pb2 import ListUsersResponse
 from swarm_api.files.user_text import secret_bytes
 
+from swarm_cli.actions._manager_addresses import addresses_to_pass_on
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.object_names import USER
 from swarm_cli.flags.param_type import DURATION
@@ -53,7 +54,7 @@ def create(user: str, valid_for: Duration, name: str) -> None:
 
     key_pem, csr_pem = new_key_and_csr()
     issued = current().client.user_certificate(csr_pem, user, f"token {name}".strip(), valid_for)
-    managers = [peer.address for peer in issued.managers]
+    managers = addresses_to_pass_on(current(), (peer.address for peer in issued.managers))
     echo(make_user_token(managers, issued.ca_pem, issued.certificate_pem, key_pem))
 
 

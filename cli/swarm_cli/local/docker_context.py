@@ -14,14 +14,13 @@ from swarm_cli.errors import CliError
 def docker_context(context: Context, managers: tuple[str, ...]) -> bytes:
     """Return the archive. Docker knows one address: the first of `managers`, or else of a manager that answers."""
     with Client.connect(managers, context=context.name) as client:
-        port, info = client.cluster().spec.docker_port, client.info(stale=True)
+        port = client.cluster().spec.docker_port
+        address = managers[0] if managers else client.connection.endpoint.address
     if not port:
         raise CliError(
             "The cluster does not serve Docker's API over TCP; an admin turns it on with "
             "'swarm-cli cluster update --docker-port 2376'."
         )
-    answering = [manager.address for manager in info.managers if manager.node_id == info.node_id]
-    address = managers[0] if managers else min(context.managers, key=lambda known: known not in answering)
     endpoint = {"Host": f"tcp://{join_address(split_address(address)[0], port)}", "SkipTLSVerify": False}
     meta = {"Name": context.name, "Metadata": {"Description": "Raftswarm"}, "Endpoints": {"docker": endpoint}}
     credentials = context.credentials()

@@ -7,8 +7,12 @@ from pathlib import Path
 
 import grpc
 import pytest
+from swarm_api.client import Client
+from swarm_api.client.access import context
+from swarm_api.client.user_token import read_user_token
 from swarm_api.kinds import USER
 from swarm_api.security.identity import ROLE_SERVER, new_key_and_csr, utc_now
+from swarm_cli.local.contexts import store
 from swarm_manager.ca.early_contexts import EARLY_USER
 from swarm_manager.ca.pki import issue_from_csr
 from swarm_manager.ca.trust import TrustSource
@@ -216,3 +220,24 @@ def test_the_role_of_the_page_is_enough_to_restart_a_service(
     monkeypatch.setenv("SWARM_TOKEN", swarm("token", "create", "--user", "carol").out.strip())
     done = swarm("--manager", port, "service", "update", "--force", "web-1")
     assert done.code == 0, done.err
+
+
+def test_a_token_and_a_context_work_where_the_context_that_made_them_does(swarm, port):
+    swarm("user", "create", "ann", "--role", "admin")
+    swarm("context", "create", "inside", "--user", "ann")
+    inside = context("inside")
+    store(context("outside"), [port], inside.credentials())
+    token = swarm("-c", "outside", "token", "create").out
+    assert read_user_token(token)[0] == [port, *inside.managers]
+    with Client.connect(token=token) as client:
+        assert client.access().user == "ann"
+    swarm("-c", "outside", "context", "create", "second")
+    assert context("second").managers == (port, *inside.managers)
+
+
+def test_a_token_begins_with_neither_a_socket_nor_a_tunnel(swarm, port):
+    swarm("user", "create", "ann", "--role", "admin")
+    swarm("context", "create", "inside", "--user", "ann")
+    advertised = list(context("inside").managers)
+    assert read_user_token(swarm("token", "create", "--user", "ann").out)[0] == advertised
+    assert read_user_token(swarm("-c", "inside", "--manager", port, "token", "create").out)[0] == [*advertised, port]
