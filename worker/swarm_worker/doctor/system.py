@@ -17,6 +17,9 @@ from swarm_api.text.durations import duration
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.net.encryption.support import PROGRAM, missing_support
+from swarm_worker.net.families import IPV4
+from swarm_worker.net.firewall.nftables import takes_only_hash
+from swarm_worker.net.firewall.trial import refused_expressions
 from swarm_worker.net.kernel.commands import has_module, is_installed, package_of
 from swarm_worker.net.kernel.host import has_overlay_devices
 from swarm_worker.proxy.program import find_program
@@ -96,7 +99,22 @@ def modules(_: Machine) -> Findings:
         yield failure(
             f"Overlay networks need {listed(missing)}, which Linux {release} lacks here.", remedy, only_if=is_certain
         )
+    if is_installed("nft"):  # else `programs` says so
+        yield from _about_nftables(release)
     yield ok(f"Linux {release} has {listed(needed)}.")
+
+
+def _about_nftables(release: str) -> Findings:
+    lacks_numgen = takes_only_hash(IPV4.nft)
+    if missing := refused_expressions(balances_by_hash=lacks_numgen):
+        yield warning(
+            f"nftables on Linux {release} refuses {listed(f'`{part}`' for part in missing)}, so the node's networks "
+            "may not work: install that kernel's netfilter modules, or use another kernel."
+        )
+    if lacks_numgen:
+        yield warning(
+            f"nftables on Linux {release} lacks `numgen`, so this node spreads connections by a hash, less evenly."
+        )
 
 
 def _install_modules(release: str) -> str:

@@ -28,6 +28,10 @@ class KernelError(NetworkError):
 class CommandError(NetworkError):
     """A system command failed."""
 
+    def __init__(self, text: str = "", stderr: str = "") -> None:
+        super().__init__(text)
+        self.stderr = stderr
+
 
 class KeyFileError(NetworkError):
     """This node's key for encrypted networks is missing or damaged, or not the one that the others know."""

@@ -21,6 +21,7 @@ V = TypeVar("V")
 _DYNAMIC_ELEMENTS = re.compile(r"(\n\s*flags dynamic)\n\s*elements = \{[^}]*\}")
 _SLOTS = 256
 _SEED = "0x7377"  # the same on every node
+_IN_TURN = "numgen inc"  # not every kernel has it
 
 
 class Rules(Protocol):
@@ -41,6 +42,7 @@ class Table:
         self._family = family
         self._rules: Rules | None = None  # its contents, as far as we know
         self._listing: str | None = None  # nft's listing of exactly these rules
+        self._lacks_numgen = False
 
     @property
     def is_written(self) -> bool:
@@ -74,10 +76,14 @@ class Table:
     def _write(self, rules: Rules, commands: str) -> None:
         """Run the commands. If nft refuses them, another program may have changed the table: write all of it."""
         try:
-            run(["nft", "-f", "-"], commands)
+            self._run(commands)
         except CommandError:
             self._rules = self._listing = None
-            run(["nft", "-f", "-"], rules.full())
+            self._lacks_numgen = _IN_TURN in rules.full() and takes_only_hash(self._family)
+            self._run(rules.full())
+
+    def _run(self, commands: str) -> None:
+        run(["nft", "-f", "-"], by_hash(commands, self._family) if self._lacks_numgen else commands)
 
     def _list(self) -> str | None:
         """The table without the elements that packets add to it; None if it is gone, or nft cannot list it."""
@@ -85,6 +91,25 @@ class Table:
             return _DYNAMIC_ELEMENTS.sub(r"\1", run(["nft", "-s", "list", "table", self._family, self.name]))
         except CommandError:
             return None
+
+
+def by_hash(commands: str, family: str) -> str:
+    """Return the commands for a kernel without numgen, where the client's address and port choose the target."""
+    return commands.replace(_IN_TURN, f"jhash {family} saddr . th sport")
+
+
+def takes_only_hash(family: str) -> bool:
+    """Return whether numgen is what nft refuses: it may also fail for a while whatever it is given."""
+    trial = f"table {family} trial {{ chain trial {{ {_IN_TURN} mod 2 0; }}; }}"
+    return not _is_taken(trial) and _is_taken(by_hash(trial, family))
+
+
+def _is_taken(commands: str) -> bool:
+    try:
+        run(["nft", "--check", "-f", "-"], commands)
+    except CommandError:
+        return False
+    return True
 
 
 def elements(items: Mapping[str, str] | frozenset[str]) -> str:
@@ -127,7 +152,7 @@ class Targets:
             numbered = ", ".join(f"{slot} : {target}" for slot, target in enumerate(_slots(self.addresses)))
             return f"jhash {family.nft} saddr mod {_SLOTS} seed {_SEED} map {{ {numbered} }}"
         numbered = ", ".join(f"{number} : {target}" for number, target in enumerate(self.addresses))
-        return f"numgen inc mod {len(self.addresses)} map {{ {numbered} }}"
+        return f"{_IN_TURN} mod {len(self.addresses)} map {{ {numbered} }}"
 
 
 @lru_cache(maxsize=256)

@@ -42,7 +42,7 @@ def run(argv: Sequence[str], stdin: str = "", accept: Sequence[int] = (0,)) -> s
     if done.returncode not in accept:
         lines = [line.strip() for line in done.stderr.splitlines() if line.strip()]
         reason = lines[0].rstrip(".") if lines else f"exit code {done.returncode}"
-        raise CommandError(f"`{' '.join(argv)}` failed: {reason}.")
+        raise CommandError(f"`{' '.join(argv)}` failed: {reason}.", done.stderr)
     return done.stdout
 
 

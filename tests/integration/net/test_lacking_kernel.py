@@ -1,0 +1,107 @@
+"""A kernel that lacks expressions of nftables. A wrapper misspells them, so the real nft refuses and marks them."""
+
+import shutil
+import socket
+from collections import Counter
+
+import pytest
+from swarm_api.doctor_pb2 import Check
+from swarm_worker.config import Config
+from swarm_worker.doctor.catalogue import examine
+from swarm_worker.doctor.findings import Machine
+from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import IPV4, IPV6
+from swarm_worker.net.firewall import ingress, virtual_ips
+from swarm_worker.net.firewall.nftables import Table, Targets
+from swarm_worker.net.kernel.commands import ENVIRONMENT, run
+
+from tests.integration.net.test_rules import alone
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def lack(tmp_path, monkeypatch):
+    real = shutil.which("nft", path=ENVIRONMENT["PATH"])
+    monkeypatch.setitem(ENVIRONMENT, "PATH", f"{tmp_path}:{ENVIRONMENT['PATH']}")
+
+    def without(*words):
+        edits = "".join(f"s/\\b{word}\\b/{word[:-1]}_/g;" for word in words)
+        (tmp_path / "nft").write_text(f'#!/bin/sh\nsed "{edits}" | {real} "$@"\n')
+        (tmp_path / "nft").chmod(0o755)
+
+    return without
+
+
+def published(addresses, family=IPV4):
+    targets = Targets(tuple(f"{address} . 81" for address in addresses))
+    return ingress.Ports({("tcp", 80): targets}, frozenset(), frozenset(), frozenset(), family)
+
+
+def reached(listener, address):
+    with socket.create_connection((address, 80), timeout=10), listener.accept()[0] as accepted:
+        return accepted.getsockname()[0]
+
+
+@pytest.mark.parametrize(("family", "prefix"), [(IPV4, "192.0.2."), (IPV6, "2001:db8::")])
+def test_without_numgen_connections_reach_all_endpoints(lack, family, prefix):
+    node, *endpoints = (f"{prefix}{number}" for number in range(1, 5))
+
+    def count():
+        run(["ip", "link", "set", "lo", "up"])
+        for address in (node, *endpoints):
+            run(["ip", "address", "add", address, "dev", "lo", *(["nodad"] if family is IPV6 else [])])
+        table = Table(ingress.TABLE, family.nft)
+        table.apply(published(endpoints[:1], family))
+        table.apply(published(endpoints, family))
+        services = {("sw-a", node): Targets(tuple(endpoints))}
+        Table(virtual_ips.TABLE, family.nft).apply(virtual_ips.VirtualIps(frozenset(), services, {}, family))
+        with socket.create_server(("", 81), family=family.socket_family) as listener:
+            return Counter(reached(listener, node) for _ in range(150))
+
+    lack("numgen")
+    assert sorted(alone(count)) == endpoints
+
+
+def test_an_nft_that_fails_for_a_while_does_not_end_the_round_robin(lack):
+    def listing():
+        table = Table(ingress.TABLE)
+        lack("table")
+        with pytest.raises(CommandError):
+            table.apply(published(["192.0.2.2"]))
+        lack()
+        table.apply(published(["192.0.2.2"]))
+        return run(["nft", "list", "ruleset"])
+
+    assert "numgen inc" in alone(listing)
+
+
+def about_nftables():
+    checks = examine(Machine(Config(), is_manager=True), [Check.SUBJECT_MODULES])
+    return [check for check in checks if "nft" in check.finding]
+
+
+def test_a_complete_kernel_passes_and_keeps_its_rules():
+    assert alone(lambda: (about_nftables(), run(["nft", "list", "ruleset"]))) == ([], "")
+
+
+@pytest.mark.parametrize(
+    ("word", "said"),
+    [
+        ("numgen", "lacks `numgen`, so this node spreads connections by a hash"),
+        ("notrack", "notrack`"),
+        ("count", "refuses `count`"),
+        ("bridge", "refuses `table bridge`"),
+    ],
+)
+def test_what_is_missing_is_named_in_a_warning(lack, word, said):
+    lack(word)
+    (found,) = alone(about_nftables)
+    assert found.result == Check.RESULT_WARNING
+    assert said in found.finding
+
+
+def test_without_a_hash_either_no_balancing_is_promised(lack):
+    lack("numgen", "jhash")
+    (found,) = alone(about_nftables)
+    assert "may not work" in found.finding

@@ -1,0 +1,50 @@
+"""Asks the kernel whether it would take the node's rules. `nft --check` commits nothing."""
+
+import re
+from collections.abc import Iterator
+
+from swarm_api.defaults import API_PORT, VXLAN_PORT
+
+from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import FAMILIES, IPV4, Family
+from swarm_worker.net.firewall import forwarding, guard, ingress, port_rules, proxy_targets, virtual_ips
+from swarm_worker.net.firewall.nftables import Rules, Targets, by_hash
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.sysctl import has_ipv6
+
+_MARKED = re.compile(r":(\d+):(\d+)-(\d+): Error: ")  # a line, and its first and last column
+
+
+def refused_expressions(*, balances_by_hash: bool) -> list[str]:
+    """Return the parts of our rules that nft refuses. Raises CommandError if it cannot ask the kernel."""
+    tables = [port_rules.Senders(frozenset()).full(), proxy_targets.ProxyTargets(frozenset(), VXLAN_PORT).full()]
+    for family in FAMILIES if has_ipv6() else (IPV4,):
+        own = [rules.full() for rules in _samples(family)]
+        tables += [by_hash(table, family.nft) for table in own] if balances_by_hash else own
+    tables = [table.replace(" sw_", " trial_sw_") for table in tables]  # apart from those in use
+    if not _refused("".join(tables)):
+        return []
+    return list(dict.fromkeys(part for table in tables for part in _refused(table)))
+
+
+def _samples(family: Family) -> Iterator[Rules]:
+    address = "192.0.2.1" if family is IPV4 else "2001:db8::1"
+    none: frozenset[str] = frozenset()
+    yield guard.Guard(none, VXLAN_PORT, frozenset({API_PORT}), family=family)
+    yield forwarding.Forwarding(none, none, none, family=family)
+    yield virtual_ips.VirtualIps(none, {("bridge", address): Targets((address,), affinity=True)}, {}, family)
+    yield ingress.Ports({("tcp", 80): Targets((f"{address} . 80",))}, frozenset(), frozenset(), none, family)
+
+
+def _refused(commands: str) -> list[str]:
+    try:
+        run(["nft", "--check", "-f", "-"], commands)
+    except CommandError as error:
+        places = [[int(number) for number in found] for found in _MARKED.findall(error.stderr)]
+        if not places:
+            raise
+        lines = commands.splitlines()
+        if places[0][0] == 1:  # all other errors follow from the missing table
+            return [" ".join(lines[0].split()[:2])]
+        return [(lines[line - 1][first - 1 : last] or lines[line - 1]).strip() for line, first, last in places]
+    return []
