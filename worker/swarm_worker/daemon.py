@@ -15,7 +15,7 @@ from swarm_api.runtime import logs
 
 from swarm_worker import config
 from swarm_worker.config import Config
-from swarm_worker.errors import ConfigError, StateError, WorkerError
+from swarm_worker.errors import ConfigError, PrivilegeError, StateError, WorkerError
 from swarm_worker.libc import use_one_heap
 from swarm_worker.net.reconciler import Network
 from swarm_worker.tasks.runtime import Runtime
@@ -73,6 +73,7 @@ _importing_engine = threading.Lock()
 def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     """Docker's engine and the kernel's networking, for this node."""
     _import_engine()
+    _refuse_unprivileged()
     from swarm_api.addresses import split_address
     from swarm_api.defaults import RAFT_PORT_OFFSET, TRANSFER_PORT
 
@@ -90,6 +91,20 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
         networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, cluster_ports=cluster_ports
     )
     return DockerRuntime(api, networks, node.node_id), network
+
+
+def _refuse_unprivileged() -> None:
+    """Raise PrivilegeError unless the kernel lets this process at its firewall, which no node can do without."""
+    _import_engine()
+    from swarm_worker.net.firewall.watch import FirewallWatch
+
+    try:
+        FirewallWatch().close()
+    except PermissionError as error:
+        raise PrivilegeError(
+            "This machine cannot be a node, because swarm-worker may not change its firewall (CAP_NET_ADMIN): run it "
+            "as root, and in a container with --privileged."
+        ) from error
 
 
 def _import_engine() -> None:
@@ -118,7 +133,7 @@ async def _serve(settings: Config) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    node = NodeLifecycle(settings, docker_engine, refuse_unfit)
+    node = NodeLifecycle(settings, docker_engine, refuse_unfit, _refuse_unprivileged)
     node.start(may_wait=True)
     server = await serve(node, settings.node_socket)
     log.info("ready", socket=str(settings.node_socket), state_dir=str(settings.state_dir))

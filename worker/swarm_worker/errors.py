@@ -4,6 +4,7 @@ WorkerError(Exception)
   ConfigError      a flag or the configuration file is wrong
   StateError       the state directory cannot be read or written
   JoinError        this machine could not become a node
+  PrivilegeError   the daemon may not do what a node does
   NodeStateError   the request needs a node, or a machine that is not one
   ManagerError     this node's manager refuses or fails
   SessionError     there is no session with the leader
@@ -28,6 +29,10 @@ class StateError(WorkerError):
 
 class JoinError(WorkerError):
     """This machine could not become a node."""
+
+
+class PrivilegeError(WorkerError):
+    """The daemon may not do what a node does."""
 
 
 class NodeStateError(WorkerError):

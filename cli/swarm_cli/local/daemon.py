@@ -144,6 +144,8 @@ class Daemon:
             with _channel(self.paths.node_socket) as channel:
                 return method(_stub(channel))(request, timeout=timeout_s)
         except grpc.RpcError as error:
+            if error.code() == grpc.StatusCode.PERMISSION_DENIED:  # this daemon can never run a node
+                self.stop()
             raise DaemonError(self._refusal(error, timeout_s)) from None
 
     def _refusal(self, error: "grpc.RpcError", timeout_s: float) -> str:

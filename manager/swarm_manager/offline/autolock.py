@@ -13,6 +13,7 @@ import grpc
 import structlog
 from swarm_api.control_pb2 import UnlockRequest, UnlockResponse
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.text._os_errors import os_reason
 
 from swarm_manager.ca.unlock_key import unlock_key_bytes
 from swarm_manager.errors import BadRequestError, sentence
@@ -71,7 +72,8 @@ class _LockedMethods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not s
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, sentence(str(error)))
         except (RaftError, OSError) as error:
             _log.warning("unlocking refused", why=str(error))
-            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, sentence(str(error)))
+            why = f"the key file cannot be used ({os_reason(error)})" if isinstance(error, OSError) else str(error)
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, sentence(why))
         if not self.key.done():
             self.key.set_result(key)
         return UnlockResponse()

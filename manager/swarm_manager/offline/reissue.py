@@ -10,6 +10,7 @@ from swarm_api.files._presence import is_folder
 from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.security.identity import ROLE_MANAGER, CertificateError, NodeCredentials
+from swarm_api.text._os_errors import os_reason
 
 from swarm_manager.ca import rotation
 from swarm_manager.ca.issue import manager_credentials
@@ -59,7 +60,9 @@ def _read_cluster(settings: Settings, unlock_key: bytes | None) -> Cluster:
             )
         with raft_folder.opened(settings, unlock_key) as disk:
             cluster = read_offline(disk).state.cluster
-    except (RaftError, OSError, codec.SnapshotError) as error:
+    except OSError as error:
+        raise StartError(f"this manager's data cannot be read ({os_reason(error)})") from error
+    except (RaftError, codec.SnapshotError) as error:
         raise StartError(str(error)) from error
     if cluster is None:
         raise StartError(f"{settings.raft_dir} does not hold the cluster's state, and so not the CA's key")

@@ -203,3 +203,16 @@ def test_checks_that_cannot_run_say_why(swarm: Run, program: Program, monkeypatc
 def test_this_machine_does_not_stand_in_for_what_was_asked(line: str, sentence: str, swarm: Run) -> None:
     done = swarm(*line.split())
     assert (done.code != 0, done.out, sentence in done.err) == (True, "", True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("flags", [(), ("--ignore-check", "sysctls")])
+def test_a_daemon_without_privileges_makes_nothing_and_ends(swarm, program, tmp_path, flags):
+    unprivileged = "setpriv --bounding-set -net_admin --inh-caps -net_admin" if os.geteuid() == 0 else ""
+    program("swarm-worker", f'exec {unprivileged} {Path(sys.executable).with_name("swarm-worker")} "$@"')
+    done = swarm("init", "--advertise-address", "127.0.0.1", *flags)
+    assert done.code == 1
+    assert done.err.startswith("Error: This machine cannot be a node, because swarm-worker may not change its firewall")
+    assert "--ignore-check" not in done.err
+    assert [path.name for path in (tmp_path / "state").iterdir()] == ["log"]
+    assert not NodePaths.find(None, None).worker_pid_file.exists()

@@ -25,9 +25,10 @@ from swarm_api.node_pb2 import (
     StatusResponse,
 )
 from swarm_api.node_pb2_grpc import NodeControlServicer, add_NodeControlServicer_to_server
+from swarm_api.text._os_errors import os_reason
 from swarm_api.types_pb2 import PreviewLeaveRequest, PreviewLeaveResponse
 
-from swarm_worker.errors import JoinError, WorkerError
+from swarm_worker.errors import JoinError, PrivilegeError, WorkerError
 from swarm_worker.node.leave_preview import preview_leave
 from swarm_worker.node.lifecycle import NodeLifecycle
 
@@ -44,15 +45,15 @@ class NodeControl(NodeControlServicer):
 
     async def Init(self, request: InitRequest, context: Any) -> InitResponse:  # noqa: N802 - gRPC's
         """Make a cluster."""
-        return await _answer(self._node.init(request), context)
+        return await _answer(self._node.init(request), context, "The cluster could not be made")
 
     async def Join(self, request: JoinRequest, context: Any) -> JoinResponse:  # noqa: N802 - gRPC's
         """Become a node of a cluster."""
-        return await _answer(self._node.join(request), context)
+        return await _answer(self._node.join(request), context, "This machine could not join")
 
     async def Leave(self, request: LeaveRequest, context: Any) -> LeaveResponse:  # noqa: N802 - gRPC's
         """Stop being a node."""
-        await _answer(self._node.leave(force=request.force), context)
+        await _answer(self._node.leave(force=request.force), context, "This node could not leave")
         return LeaveResponse()
 
     async def PreviewLeave(self, request: PreviewLeaveRequest, context: Any) -> PreviewLeaveResponse:  # noqa: N802, ARG002 - gRPC's
@@ -62,33 +63,37 @@ class NodeControl(NodeControlServicer):
 
     async def Rejoin(self, request: RejoinRequest, context: Any) -> RejoinResponse:  # noqa: N802 - gRPC's
         """Come back into the cluster."""
-        return await _answer(self._node.rejoin(request), context)
+        return await _answer(self._node.rejoin(request), context, "This node could not rejoin")
 
     async def Restore(self, request: RestoreRequest, context: Any) -> RestoreResponse:  # noqa: N802 - gRPC's
         """Make a cluster from a backup."""
-        return await _answer(self._node.restore(request), context)
+        return await _answer(self._node.restore(request), context, "The cluster could not be restored")
 
     async def Recover(self, request: RecoverRequest, context: Any) -> RecoverResponse:  # noqa: N802 - gRPC's
         """Make a cluster from what this node's manager holds."""
-        return await _answer(self._node.recover(request), context)
+        return await _answer(self._node.recover(request), context, "The cluster could not be recovered")
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusResponse:  # noqa: N802, ARG002 - gRPC's
         """What this machine is and does."""
         return self._node.status()
 
 
-async def _answer(work: Awaitable[R], context: Any) -> R:
-    """The result of the work; its failure ends the call with the error's own sentence."""
+async def _answer(work: Awaitable[R], context: Any, failure: str) -> R:
+    """The result of the work; an error ends the call with its own sentence, or else with `failure` and the reason."""
     try:
         return await work
-    except (WorkerError, OSError) as error:
+    except OSError as error:
+        log.exception("request failed")
+        await context.abort(grpc.StatusCode.INTERNAL, f"{failure} ({os_reason(error)}): see the daemon's log.")
+        raise
+    except WorkerError as error:
         log.warning("request refused", reason=str(error))
         if isinstance(error, JoinError):
             code = grpc.StatusCode.INVALID_ARGUMENT
-        elif isinstance(error, WorkerError):
-            code = grpc.StatusCode.FAILED_PRECONDITION
+        elif isinstance(error, PrivilegeError):
+            code = grpc.StatusCode.PERMISSION_DENIED
         else:
-            code = grpc.StatusCode.INTERNAL
+            code = grpc.StatusCode.FAILED_PRECONDITION
         await context.abort(code, str(error))
         raise
 

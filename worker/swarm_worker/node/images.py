@@ -13,6 +13,7 @@ from swarm_api.images.image_names import all_names, id_bytes
 from swarm_api.images_pb2 import ImageNames
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.objects_pb2 import ReportedImage
+from swarm_api.text._os_errors import os_reason
 
 from swarm_worker.config import Config
 from swarm_worker.errors import CallError
@@ -113,8 +114,11 @@ class Images:
             async with aclosing(call_method(servicer, IMAGE_RPCS[rpc], requests)) as answers:
                 async for answer in answers:
                     yield answer
-        except (EngineError, OSError) as error:
+        except EngineError as error:
             raise CallError(grpc.StatusCode.FAILED_PRECONDITION, str(error)) from error
+        except OSError as error:
+            text = f"The node could not read or store an image ({os_reason(error)})."
+            raise CallError(grpc.StatusCode.FAILED_PRECONDITION, text) from error
 
     async def collect_garbage(self) -> None:
         """Remove unused images from time to time, until cancelled."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import socket
+from collections.abc import Callable
 from datetime import datetime
 from math import inf
 
@@ -56,7 +57,14 @@ log = structlog.get_logger(__name__)
 class NodeLifecycle:
     """Turns this machine into a node and back, and runs the node's services in between."""
 
-    def __init__(self, config: Config, engine: EngineFactory, refuse_unfit: preflight.RefuseUnfit) -> None:
+    def __init__(
+        self,
+        config: Config,
+        engine: EngineFactory,
+        refuse_unfit: preflight.RefuseUnfit,
+        refuse_unprivileged: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._refuse_unprivileged = refuse_unprivileged
         self._refuse_unfit = refuse_unfit
         self._config = config
         self._engine = engine
@@ -122,6 +130,7 @@ class NodeLifecycle:
         """Make a new cluster with this machine as its first manager."""
         async with self._changing:
             self._refuse_if_node()
+            await asyncio.to_thread(self._refuse_unprivileged)
             await asyncio.to_thread(complete_addresses, request)
             request.overlay_encryption = await asyncio.to_thread(_decided, request.overlay_encryption)
             warnings = await asyncio.to_thread(
@@ -138,6 +147,7 @@ class NodeLifecycle:
         """Make a cluster of one manager, this machine as a new node, from a backup."""
         async with self._changing:
             self._refuse_if_node()
+            await asyncio.to_thread(self._refuse_unprivileged)
             await asyncio.to_thread(complete_addresses, request)
             failure = "The cluster could not be restored"
             made = await manager_command.run(self._config, "restore", request, RestoreResponse, failure)
@@ -149,6 +159,7 @@ class NodeLifecycle:
         """Become a node of the cluster the token is for."""
         async with self._changing:
             self._refuse_if_node()
+            await asyncio.to_thread(self._refuse_unprivileged)
             self._store.refuse_manager_data()
             managers = [complete(address, "manager address") for address in request.remote_addresses]
             await asyncio.to_thread(complete_addresses, request, managers[0] if managers else "")
