@@ -24,6 +24,18 @@ SNAP_FINDING = (
     "Docker is installed as a snap, which cannot mount secrets from /run/raftswarm: save its volumes, remove the snap, "
     "and install docker.io or docker-ce."
 )
+_FIRST_COMPLETE_ENGINE = 23
+
+
+def old_engine_finding(version: str) -> str:
+    """Return what Docker of this version cannot do, for `doctor` and `cluster up`; empty from 23 on."""
+    major = version.partition(".")[0]
+    if not major.isdecimal() or int(major) >= _FIRST_COMPLETE_ENGINE:
+        return ""
+    return (
+        f"Docker {version} cannot run images with zstd layers, and builds heredocs and `COPY --link` only with a "
+        "`# syntax` line: for these, install Docker 23 or later, as Debian 13 has."
+    )
 
 
 def check_list(node: str, checks: Iterable[Check]) -> CheckList:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
-from swarm_api.checks import ESSENTIAL, SNAP_FINDING
+from swarm_api.checks import ESSENTIAL, SNAP_FINDING, old_engine_finding
 from swarm_api.client.access import CONTEXT_VARIABLE, current_context
 from swarm_api.defaults import SUBNET_PREFIX_LENGTH
 from swarm_api.naming import node_name
@@ -40,7 +40,7 @@ from swarm_cli.remote.shrink import plan_down, plan_removal
 from swarm_cli.remote.ssh import parse_destination
 from swarm_cli.remote.upgrade import RollingUpgrade
 from swarm_cli.render.nodes import node_table
-from swarm_cli.render.output import echo, one_line, warn
+from swarm_cli.render.output import echo, note, one_line, warn
 from swarm_cli.render.text import print_table, without
 from swarm_cli.session import current
 
@@ -471,6 +471,14 @@ def _grow(plan: Plan, inventory: Inventory, machines: Sequence[Machine], growth:
             warn(warning)
     write_context(inventory, growth.manager)
     _show_nodes(growth.manager)
+    _note_old_engines(growth.manager)
+
+
+def _note_old_engines(manager: RemoteManager) -> None:
+    nodes = manager.ask(lambda client: client.nodes.list())
+    findings = {old_engine_finding(node.description.engine.version) for node in nodes}
+    for finding in sorted(filter(None, findings)):
+        note(one_line(finding))
 
 
 def _measured_state(manager: RemoteManager, machines: Sequence[Machine], ignored: Sequence[str]) -> str:

@@ -4,6 +4,7 @@ import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from swarm_api.addresses import split_address
 from swarm_api.client.access import parse_addresses
@@ -17,6 +18,7 @@ from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
+from swarm_cli.remote._ipv4 import first_address
 from swarm_cli.remote.addresses import address_flags, is_foreign
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import CREATOR_FILE, Machine, Machines
@@ -231,11 +233,17 @@ class Growth:
         return shlex.join(["swarm-cli", *arguments, *ignored])
 
     def _first_address(self) -> str:
-        return self._given_address(self.manager.machine) or self.manager.machine.facts.address
+        return self._given_address(self.manager.machine) or self._found_address
+
+    @cached_property
+    def _found_address(self) -> str:
+        """The address of the first machine. It must fit those that the user has given to others."""
+        is_given = self._settings.advertise_address or self._settings.addresses
+        return self.manager.machine.facts.address if is_given else first_address(self._machines)
 
     def _init(self) -> Step:
         machine = self.manager.machine
-        advertise = self._address_flags(machine, machine.facts.address)
+        advertise = self._address_flags(machine, self._found_address)
         pools = [f"--address-pool={pool}" for pool in self._settings.address_pools]
         init = self._command("init", f"--name={self._inventory.name}", *advertise, *pools)
         script = f"{init} >/dev/null"  # it prints a token

@@ -2,7 +2,7 @@
 
 import shlex
 
-from swarm_api.addresses import join_address, split_address
+from swarm_api.addresses import is_ipv6, join_address, split_address
 from swarm_api.client.access import Context, Credentials, Endpoint, parse_addresses
 from swarm_api.client.errors import AccessError
 from swarm_api.client.probe import ProbeOutcome, probe
@@ -36,7 +36,8 @@ def write_context(inventory: Inventory, manager: RemoteManager) -> None:
         for address in dict.fromkeys(candidates):
             outcomes.add(outcome := probe(Endpoint(address, credentials), _PROBE_S).outcome)
             if outcome is ProbeOutcome.ANSWERS:
-                addresses.append(address)
+                # On a network without IPv6, the machine's name may still lead to it.
+                addresses += [address, *candidates] if is_ipv6(split_address(address)[0]) else [address]
                 break
         else:
             addresses += candidates

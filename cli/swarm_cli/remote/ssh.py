@@ -94,6 +94,7 @@ class Connection:
     def __init__(self, destination: str) -> None:
         self.destination = parse_destination(destination)
         self.address = ""  #: what the machine says is its end of the connection
+        self.port = 22  #: of that end
         self.is_new = False  #: ssh did not know its host key before
         self.has_asked = False  #: ssh could not log in without the terminal
         # Not $TMPDIR: on macOS, that is too long for the name of a socket.
@@ -114,14 +115,16 @@ class Connection:
         """
         untouched = _DEFAULTS.keys() & _configuration(self.destination).items()
         self._options |= {name: _DEFAULTS[name, value] for name, value in untouched}
-        script = "set -- $SSH_CONNECTION; echo $(id -u) $3; echo ${SHELL##*/}"
+        script = "set -- $SSH_CONNECTION; echo $(id -u) $3 $4; echo ${SHELL##*/}"
         found = self._wait(self.start(script, may_ask=may_ask), b"", _TIMEOUT_S)
         self.is_new = self.is_new or "Permanently added" in found.err
         if found.code != 0:
             raise self._login_error(found)
         self.has_asked = may_ask
         login, _, shell = found.out.strip().partition("\n")
-        user_id, _, self.address = login.partition(" ")
+        user_id, _, own_end = login.partition(" ")
+        self.address, _, port = own_end.partition(" ")
+        self.port = int(port) if port.isdecimal() else self.port
         self._has_posix_shell = shell in _POSIX_SHELLS
         self._is_root = user_id == "0"
         self.start("exec cat")  # keeps the connection open for as long as this program lives, however it ends

@@ -568,3 +568,35 @@ def test_an_upgrade_changes_no_machine_unless_it_can_change_all(pair: Site, swar
     assert f"n1: It runs {NEXT}, and the newest package here is {RELEASE}.7" in done.err
     assert "n2: It does not run the Debian package under systemd" in done.err
     assert "n3: It is not node n3 any more" in done.err
+
+
+def test_an_old_engine_is_named_once_and_the_cluster_is_ready(pair, swarm):
+    for name in ("n1", "n2"):
+        node = pair.cluster.node(name)
+        node.description.engine.version = "20.10.24"
+        pair.cluster.put(node)
+    done = swarm("cluster", "up", "n1", "n2")
+    assert done.code == 0
+    assert done.err.count("Docker 20.10.24 cannot run images with zstd layers") == 1
+    assert "The cluster is ready" in done.out + done.err
+
+
+@pytest.mark.parametrize(
+    ("program_of_n2", "script", "advertised"),
+    [
+        pytest.param("ip", "", "192.0.2.1", id="all reach each other"),
+        pytest.param("ip", "exit 2", "2001:db8::1", id="one has no route"),
+        pytest.param("ip", "echo src 192.0.2.1; exit", "2001:db8::1", id="two have the same address"),
+        pytest.param("ssh-keyscan", "exit 1", "2001:db8::1", id="one gets no answer"),
+        pytest.param("ssh-keyscan", "echo $7 other-key; exit", "2001:db8::1", id="one reaches other machines"),
+    ],
+)
+def test_ipv4_is_taken_if_all_machines_reach_each_other_by_it(site, swarm, program, program_of_n2, script, advertised):
+    program("ip", NOTE + '\necho "inet 192.0.2.1/24 src 192.0.2.${PWD##*n}"')
+    program("ssh-keyscan", NOTE + '\n[ $6 = 2222 ] && echo "$7 key-of-$7"')
+    for number in (1, 2):
+        site.machine(f"n{number}")
+        site.fault(f"n{number}", "ssh", f"case $script in *'id -u'*) echo 0 2001:db8::{number} 2222; exit ;; esac")
+    site.fault("n2", program_of_n2, script)
+    printed = swarm("cluster", "up", "n1", "n2", "--print").out
+    assert f"--advertise-address={advertised}" in printed

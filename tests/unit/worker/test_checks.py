@@ -60,6 +60,8 @@ def test_a_slow_answer_is_not_a_wrong_clock(theirs_s: int, result: int) -> None:
     [
         ({}, OK),
         ({"ServerVersion": "19.03.1"}, WARNING),
+        ({"ServerVersion": "20.10.24+dfsg1"}, WARNING),
+        ({"ServerVersion": "23.0.0"}, OK),
         ({"FirewallBackend": {"Driver": "nftables"}}, WARNING),
         ({"DockerRootDir": "/var/lib/docker"}, OK),
         ({"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}, WARNING),

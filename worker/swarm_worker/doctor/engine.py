@@ -4,7 +4,7 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
-from swarm_api.checks import SNAP_FINDING
+from swarm_api.checks import SNAP_FINDING, old_engine_finding
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.tasks.runtime import EngineError
@@ -52,6 +52,8 @@ def engine_findings(info: dict[str, Any]) -> Findings:
         yield warning(SNAP_FINDING)
     if version.partition(".")[0] not in map(str, _TESTED):
         yield warning(f"Docker {version} was not tested with Raftswarm: use a version from 20.10 to {_TESTED[-1]}.")
+    elif finding := old_engine_finding(version):
+        yield warning(finding)
     if (info.get("FirewallBackend") or {}).get("Driver", "").startswith("nftables"):
         yield warning(
             "Docker's nftables backend was not tested with Raftswarm's IPv6 networks or under faults.",
