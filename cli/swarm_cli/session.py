@@ -108,7 +108,7 @@ class Session:
         if self._client is not None:
             self._client.close()
             if self._client.connection.is_simulated:
-                from swarm_api.text.simulation import SIMULATED_NOTICE
+                from swarm_api.text._simulation import SIMULATED_NOTICE
 
                 echo(SIMULATED_NOTICE, err=True)
 

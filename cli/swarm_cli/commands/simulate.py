@@ -36,7 +36,7 @@ def simulate(output: str) -> None:
     """
     from swarm_api.client.access import CONTEXT_VARIABLE, MANAGERS_VARIABLE
     from swarm_api.client.errors import ClientError
-    from swarm_api.text.simulation import SIMULATED_NOTICE
+    from swarm_api.text._simulation import SIMULATED_NOTICE
 
     from swarm_cli.local.simulation import ORDERS, simulation
 

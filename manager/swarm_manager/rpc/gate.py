@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 from swarm_api import dispatcher_pb2
 from swarm_api.security.trust_digest import TRUSTED_CA
-from swarm_api.text.simulation import SIMULATED
+from swarm_api.text._simulation import SIMULATED
 
 from swarm_manager.rpc.auth import Authenticate, Caller, Peer, caller_of
 from swarm_manager.rpc.door import Door, Request

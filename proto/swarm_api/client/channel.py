@@ -60,7 +60,7 @@ from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
 from swarm_api.releases import FIRST_VERSION, RELEASE, Release, cluster_version
 from swarm_api.security.trust_digest import TRUSTED_CA
-from swarm_api.text.simulation import SIMULATED
+from swarm_api.text._simulation import SIMULATED
 
 CALL_BUDGET_S = 4.0  # "no manager answers" must appear within five seconds, including the start of Python
 WAIT_BUDGET_S = 30.0  # of each call of a wait: the work goes on through a failover or a restart, so the wait does too

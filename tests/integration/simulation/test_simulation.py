@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from swarm_api.text.simulation import SIMULATED_NOTICE
+from swarm_api.text._simulation import SIMULATED_NOTICE
 
 from testbed.demo import COMPOSE, running_tasks
 from testbed.errors import TestbedError

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from swarm_api.defaults import CONFIG_FILE
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.raft_pb2 import ManagerReport
-from swarm_api.text.simulation import SIMULATED_NOTICE
+from swarm_api.text._simulation import SIMULATED_NOTICE
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.cluster.image_copies import all_needs, uncopied
