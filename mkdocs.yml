@@ -15,6 +15,7 @@ nav:
       - overview.md
       - start/demo.md
       - start/install.md
+      - start/local.md
       - start/tutorial.md
       - start/machines.md
       - start/coming-from.md

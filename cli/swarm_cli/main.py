@@ -225,6 +225,7 @@ def cli(
     """
     ctx.obj = Session(managers, context, state_dir, run_dir, output_format)
     ctx.call_on_close(ctx.obj.close)
+    ctx.call_on_close(lambda: _publish_local_ports(ctx.obj))
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
@@ -238,6 +239,14 @@ def cli(
         if command is None or not project.keys() <= {param.name for param in command.params}:
             raise click.UsageError(f"The options of a compose project have no effect on '{name}'")
         ctx.default_map = {name: given}
+
+
+def _publish_local_ports(session: Session) -> None:
+    """After any change to a local cluster, have its ports answer on this computer."""
+    if session.has_written:
+        from swarm_cli.local_cluster import local_ports
+
+        local_ports(session.client)
 
 
 def main() -> NoReturn:

@@ -53,6 +53,11 @@ class Session:
                 self._print_staleness(self._client)
         return self._client
 
+    @property
+    def has_written(self) -> bool:
+        """Whether the command has changed anything in the cluster."""
+        return self._client is not None and self._client.connection.has_written
+
     def connect(self) -> "Client":
         """Another client for the same cluster, as each thread needs its own."""
         from swarm_api.client.client import Client

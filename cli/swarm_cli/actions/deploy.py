@@ -16,6 +16,7 @@ from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.former_names import keep_former_names
 from swarm_cli.local.docker_logins import docker_logins
+from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, note, one_line, warn
 from swarm_cli.render.project_events import show_event
@@ -78,6 +79,8 @@ def deploy(
             f"The stack {stack} was last deployed from {response.previous_folder}; if this is another project, give it "
             "a name of its own with -p NAME."
         )
+    if not dry_run:
+        local_ports(session.client)  # not only when the command ends, as it may stay attached
     if response.job_id:  # standard output belongs to the command
         for warning in response.warnings:
             warn(warning)

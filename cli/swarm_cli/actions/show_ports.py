@@ -1,7 +1,7 @@
 """Where this client reaches published ports. It goes to standard error, because scripts read the other output."""
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple, Self
 
@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig
 
+from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.output import echo, note
 from swarm_cli.render.tasks import ports_text
 from swarm_cli.session import Session
@@ -24,18 +25,22 @@ class Entrance(NamedTuple):
 
     node_id: str
     host: str  #: empty for a socket or a tunnel, which leads to the manager's port alone
+    local_ports: Mapping[int, int] | None = None  #: of a cluster on this computer, by the published TCP port
 
     @classmethod
-    def at(cls, address: str, node_id: str) -> Self:
+    def at(cls, address: str, node_id: str, local_ports: Mapping[int, int] | None = None) -> Self:
         """Return the entrance of a client that dials this address of a manager."""
         host = "" if address.startswith("unix:") else split_address(address)[0]
-        return cls(node_id, "" if _is_loopback(host) else host)
+        return cls(node_id, "" if _is_loopback(host) else host, local_ports)
 
 
 def address_for_user(found: PortAddress, entrance: Entrance) -> tuple[str, int]:
     """Return the host and the port at which this client reaches a published port."""
     port = found.port
     is_bound = bool(port.host_ip) and not ip_address(port.host_ip).is_unspecified
+    local_port = (entrance.local_ports or {}).get(port.published_port)
+    if local_port and port.protocol == PortConfig.PROTOCOL_TCP and not is_bound:
+        return "127.0.0.1", local_port
     is_at_entrance = _is_on_every_node(port) or entrance.node_id in found.node_ids
     if entrance.host and is_at_entrance and not is_bound:
         return entrance.host, port.published_port
@@ -50,7 +55,7 @@ def show_published_ports(session: Session, services: Iterable[Service]) -> None:
     client = session.client
     with contextlib.suppress(ClientError):  # the command has done its work
         node_id = client.info(stale=True).node_id
-        entrance = Entrance.at(client.connection.endpoint.address, node_id)
+        entrance = Entrance.at(client.connection.endpoint.address, node_id, local_ports(client))
         for service in publishing:
             answer, closing = client.services.ports_with_note(service.id), lingering_ports(service)
             ports = [found for found in answer.ports if found.port not in closing]

@@ -7,12 +7,14 @@ from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_cli.actions.change_services import change_services
+from swarm_cli.actions.show_ports import Entrance, address_for_user
 from swarm_cli.actions.wait import Wait
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.former_names import keep_former_names
+from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
@@ -78,13 +80,12 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
     """Print where the service's ports answer, or only `target`, or only for one task; CliError when none does."""
     session = current()
     table = Table([Column("PORT"), Column("ADDRESS")])
+    entrance = Entrance("", "", local_ports(session.client))  # scripts expect the addresses that the managers name
     for found in session.client.services.ports(service.id, slot or 0):
-        published, address = found.port, found.address
+        published, address = found.port, join_address(*address_for_user(found, entrance))
         if target is None or (published.target_port, published.protocol) == (target.target_port, target.protocol):
             protocol = label(PortConfig.Protocol, published.protocol)
-            table.add(
-                f"{published.target_port}/{protocol}", join_address(address, published.published_port), of=published
-            )
+            table.add(f"{published.target_port}/{protocol}", address, of=published)
     if not table.rows:
         what = "no port" if target is None else f"no port {target.target_port}"
         raise CliError(f"{service.spec.annotations.name} publishes {what}, or none of its tasks runs.")

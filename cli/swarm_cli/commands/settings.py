@@ -25,6 +25,7 @@ from swarm_cli.flags.param_type import DURATION, SIZE, Number, ParamType
 from swarm_cli.flags.quotas import apply_quotas, check_quota_flags, has_quota_flags, quota_options
 from swarm_cli.flags.service import STRATEGIES
 from swarm_cli.flags.web import apply_web, certificate_option, web_options
+from swarm_cli.lazy import PartlyLazyGroup
 from swarm_cli.local import consent
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
@@ -64,6 +65,8 @@ _REGISTRY = ParamType("registry", registry_host)
 
 
 @click.group(
+    cls=PartlyLazyGroup,
+    targets={"local": "swarm_cli.commands.local_cluster:local"},
     commands=[
         machines.up,
         machines.add,
@@ -75,7 +78,7 @@ _REGISTRY = ParamType("registry", registry_host)
         backup,
         restore,
         log_drain,
-    ]
+    ],
 )
 def cluster() -> None:
     """Set up a cluster over ssh, and manage its settings."""

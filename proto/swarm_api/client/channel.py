@@ -155,6 +155,7 @@ class ManagerConnection:
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
         self.is_simulated = False  # the last manager said that the nodes run no containers
         self.written_version = 0  # of the latest write to services
+        self.has_written = False  # a manager has accepted a write
         self._channels: dict[int, grpc.Channel] = {}
         self._stubs: dict[int, ControlStub] = {}
         self._preferred: int | None = 0 if len(endpoints) == 1 or endpoints[0].is_local else None
@@ -286,6 +287,7 @@ class ManagerConnection:
                     self._was_answered = True
                     self.trusted_ca = _trailer(call, TRUSTED_CA)
                     self.is_simulated = bool(_trailer(call, SIMULATED))
+                    self.has_written |= is_write
                     self.on_answer()
                     return response
             attempts.pause()

@@ -300,6 +300,7 @@ LEFT_OUT = {
         "cluster reboot",
         "cluster down",
     ),
+    "They change this machine's engine.": ("cluster local up", "cluster local down"),
     "They read this machine's engine, or its logs and firewall.": ("import", "image push", "debug bundle"),
     "They only store or read credentials on this machine, whatever runs in the cluster.": (
         "login",

@@ -1,0 +1,22 @@
+# Starts a node of a local cluster. $1 is the address and prefix length of its engine's default bridge.
+set -e
+cd /sys/fs/cgroup
+if [ -e cgroup.controllers ]; then # v2: a group that hands controllers down may hold no process
+    mkdir -p node
+    until sed 's/[^ ]*/+&/g' cgroup.controllers >cgroup.subtree_control; do
+        for pid in $(cat cgroup.procs); do echo "$pid" >node/cgroup.procs || true; done
+        sleep 0.1
+    done 2>/dev/null
+fi
+cd /
+mount --make-rshared /
+
+# The node's name server is on its loopback, which builds cannot reach. Docker would give them public ones instead.
+dnsmasq --conf-file=/dev/null --no-hosts --bind-dynamic --listen-address="${1%/*}"
+
+while true; do
+    dockerd --live-restore --userland-proxy=false --log-level=warn --bip="$1" --dns="${1%/*}" \
+        --mtu="$(cat /sys/class/net/eth0/mtu)" || sleep 1
+done &
+until docker version >/dev/null 2>&1; do sleep 0.2; done
+exec swarm-worker
