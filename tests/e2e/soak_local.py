@@ -42,7 +42,7 @@ FOR_THE_TUTORIAL = {
     r"(curl .*)\bn[12]:": r"\g<1>127.0.0.1:",
     r"ssh .* poweroff .*": "docker kill raftswarm-n3",
     r"(?m)^ssh.*": "",
-    r"'sftp://\S+(.*) \\\n.*": r"/var/backups\1",
+    r"'sftp://\S+(.*) \\\n.*": r"/backups\1",
 }
 
 

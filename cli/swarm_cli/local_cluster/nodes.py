@@ -25,13 +25,13 @@ from swarm_cli.local_cluster.plan import (
     container_of,
     for_nodes,
     local_ports_for,
+    volumes_of,
 )
 from swarm_cli.render.machine_progress import MachineProgress
 from swarm_cli.render.output import warn
 
 _Result = TypeVar("_Result")
 DOCKERFILE = Path(__file__).with_name("Dockerfile")
-_VOLUMES = {"docker": "/var/lib/docker", "state": STATE_DIR}
 _MTU = "com.docker.network.driver.mtu"
 _IS_MEMBER = f"[ -e {STATE_DIR}/node/node.json ]"
 _AWAIT_DAEMON = "timeout 300 sh -c 'until [ -S /run/raftswarm/node.sock ]; do sleep 0.1; done'"
@@ -74,7 +74,7 @@ def known_addresses(engine: Engine) -> Addresses | None:
 def provide_network(engine: Engine) -> Addresses:
     """Create the volumes and the network, where they are missing."""
     addresses = known_addresses(engine) or Addresses(_free_subnet(engine))
-    names = {f"{container_of(node)}-{part}" for node in NODES for part in _VOLUMES}
+    names = {name for node in NODES for name in volumes_of(node)}
     missing = names - {name for (name,) in engine.listed("volume", ".Name")}
     if foreign := sorted(missing.intersection(engine.run("volume", "ls", "--quiet").split())):
         raise CliError(f"Docker has a volume {foreign[0]} that is not of a local cluster; remove it, if you can.")
@@ -160,7 +160,7 @@ class Nodes:
         name = container_of(node)
         words = [f"--name={name}", f"--hostname={node}", f"--network-alias={node}", f"--label={LABEL}=node"]
         words += ["--privileged", "--userns=host", "--cgroupns=private", "--tmpfs=/run:exec"]
-        words += [f"--volume={name}-{part}:{folder}" for part, folder in _VOLUMES.items()]
+        words += [f"--volume={volume}:{folder}" for volume, folder in volumes_of(node).items()]
         words += [f"--ip={self._addresses.nodes[node]}", self._image, "sh", "/boot.sh", self._addresses.inner_bridge]
         port = self._engine.start_on_free_port(
             local_ports_for(NODES[node]),

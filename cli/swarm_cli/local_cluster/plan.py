@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 from typing import Any
 from urllib.parse import urlsplit
 
-from swarm_api.defaults import API_PORT
+from swarm_api.defaults import API_PORT, STATE_DIR
 
 LABEL = "raftswarm.local"  # its value is the kind of the object
 NETWORK = "raftswarm-local"
@@ -43,6 +43,12 @@ class Addresses:
 
 def container_of(node: str) -> str:
     return f"raftswarm-{node}"
+
+
+def volumes_of(node: str) -> dict[str, str]:
+    """Return the folders of a node by their volumes. All nodes share the last, as a target for backups."""
+    name = container_of(node)
+    return {f"{name}-docker": "/var/lib/docker", f"{name}-state": STATE_DIR, f"{NETWORK}-backups": "/backups"}
 
 
 def engine_refusal(version: Mapping[str, Any], security_options: Iterable[str]) -> str:
