@@ -51,8 +51,8 @@ def up(paths: tuple[Path, ...]) -> None:
     """Create or start the local cluster, and make it the current context.
 
     Its three nodes are privileged containers of this computer's Docker. What the cluster publishes answers on
-    127.0.0.1. Completed steps are skipped: run it again after a failure, or to publish the ports of a deploy that
-    swarm-cli has not made.
+    127.0.0.1. Completed steps are skipped: run it again after a failure, or to publish the ports of a deploy from
+    the web page or a program.
     """
     engine = Engine.find()
     record = own_context.claim(engine)

@@ -36,7 +36,7 @@ _MTU = "com.docker.network.driver.mtu"
 _IS_MEMBER = f"[ -e {STATE_DIR}/node/node.json ]"
 _AWAIT_DAEMON = "timeout 300 sh -c 'until [ -S /run/raftswarm/node.sock ]; do sleep 0.1; done'"
 _NEW_CONTEXT = """export XDG_CONFIG_HOME=$(mktemp -d -p /run); trap 'rm -r $XDG_CONFIG_HOME' EXIT
-swarm-cli context create local >/dev/null && swarm-cli context export local -"""
+swarm-cli context create local >&2 && swarm-cli context export local -"""
 _LITTLE_DISK_GIB = 5
 _FULL_DISK = 0.9  # nodes report a problem from here on
 
