@@ -337,10 +337,23 @@ def _unexpected(error: Exception) -> int:
     text = " ".join(str(error).split())
     if sys.platform == "win32":  # its Python lacks modules, signals and sockets that most commands use
         return _fail(f"This command does not work on Windows ({text}); install and run swarm-cli in WSL.", EXIT_FAILED)
+    if isinstance(error, OSError):
+        from swarm_api.text._os_errors import os_reason
+
+        text = f"'{_failed_command(error)}' failed ({os_reason(error)})"
     return _fail(
         f"Unexpected {type(error).__name__}: {text or 'no details'}. This is a bug; SWARM_DEBUG=1 shows where.",
         EXIT_FAILED,
     )
+
+
+def _failed_command(error: Exception) -> str:
+    """Return the command in which the error arose. Only its traceback still has click's contexts."""
+    from traceback import walk_tb
+
+    contexts = (frame.f_locals.get("ctx") for frame, _ in walk_tb(error.__traceback__))
+    paths = [context.command_path for context in contexts if isinstance(context, click.Context)]
+    return max(paths, key=len, default="swarm-cli")
 
 
 def _fail(sentence: str, code: int) -> int:

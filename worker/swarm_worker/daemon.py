@@ -103,7 +103,7 @@ def _refuse_unprivileged() -> None:
     except PermissionError as error:
         raise PrivilegeError(
             "This machine cannot be a node, because swarm-worker may not change its firewall (CAP_NET_ADMIN): run it "
-            "as root, and in a container with --privileged."
+            "as root, and in a container with --privileged, or try Raftswarm with 'swarm-cli cluster simulate'."
         ) from error
 
 

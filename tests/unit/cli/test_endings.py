@@ -139,6 +139,14 @@ def test_an_unexpected_error_is_one_sentence_and_with_debug_a_traceback(
     assert "Traceback" in swarm("node", "ls").err
 
 
+def test_an_error_of_the_system_names_the_command_and_the_file(swarm, monkeypatch):
+    def broken(_):
+        raise PermissionError(13, "Permission denied", "/some/file")
+
+    monkeypatch.setattr(session.Session, "client", property(broken))
+    assert "'swarm-cli node ls' failed (/some/file: Permission denied)" in swarm("node", "ls").err
+
+
 def test_ctrl_c_is_130_and_quiet(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupted(_: session.Session) -> None:
         raise KeyboardInterrupt
