@@ -132,6 +132,15 @@ def test_the_tasks_of_a_node_that_returns_at_once_are_replaced(cluster):
     wait_until(lambda: len(running().keys() - lost) == 8, "new tasks", timeout_s=60, period_s=0.5)
 
 
+def test_the_page_stays_at_its_address_when_its_manager_is_killed(cluster):
+    def answers():
+        return run(["curl", "-sk", "--noproxy", "*", cluster.link], check=False).returncode == 0
+
+    cluster.order("kill-manager n1")
+    wait_until(answers, "the page", timeout_s=60, period_s=0.5)
+    cluster.order("start n1")
+
+
 def test_the_tests_of_the_example_pass():
     environment = os.environ | {"PATH": f"{CLI.parent}:{os.environ['PATH']}"}
     run([sys.executable, "-m", "pytest", "-p", "no:cacheprovider", EXAMPLE], env=environment, timeout_s=280)
@@ -170,8 +179,8 @@ def test_a_second_cluster_keeps_to_loopback_ignores_other_clusters_and_leaves_no
             warnings = process.stderr.read()
         wait_until(lambda: not any(map(is_running, pids)), "the end of its processes", timeout_s=30)
 
-        assert len(addresses) == 9  # the API, Raft and the page of each manager
-        assert all(address.removeprefix("[::ffff:").startswith("127.0.0.") for address in addresses)
+        assert len(addresses) == 7  # the API and Raft of each manager, and the page
+        assert all(address.removeprefix("[::ffff:").startswith("127.0.0.1") for address in addresses)
         assert "SWARM_CONTEXT is set" in warnings
         assert "SWARM_MANAGERS is set" in warnings
         assert not list(Path(folder).iterdir())

@@ -14,16 +14,18 @@ import socket
 import sys
 import tempfile
 from collections.abc import Callable
+from itertools import zip_longest
 from pathlib import Path
 
 from swarm_api.runtime import logs
 
 from swarm_worker.errors import NodeStateError, WorkerError
-from swarm_worker.simulation.machine import Machine
+from swarm_worker.simulation.machine import HOST, Machine
 
-_HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4")  # each its own, because all have the same web port
+_NODES = 4
 _MANAGERS = 3
-_PORTS = range(61000, 65000, 3)  # for the API, Raft and the page; Linux takes lower ones for outgoing connections
+# Each cluster takes eight: one as its claim, two for each manager, and the page's. Linux hands out lower ones itself.
+_PORTS = range(61000, 65000, 8)
 _START_S = 180.0
 _POLL_INTERVAL_S = 0.02
 
@@ -32,12 +34,12 @@ class _Cluster:
     """The machines, and the orders for them."""
 
     def __init__(self, folder: Path, port: int) -> None:
+        self._managers = tuple(f"{HOST}:{port + 1 + 2 * index}" for index in range(_MANAGERS))
+        self._web_port = port + _PORTS.step - 1  # one manager has it, and another takes it when that one is killed
+        names = (f"n{number + 1}" for number in range(_NODES))
         self.machines = {
-            f"n{number}": Machine(folder / f"n{number}", host, port, is_manager=number <= _MANAGERS)
-            for number, host in enumerate(_HOSTS, 1)
+            name: Machine(folder / name, address) for name, address in zip_longest(names, self._managers, fillvalue="")
         }
-        self._web_port = port + 2
-        self._managers = tuple(machine.address for machine in self.machines.values() if machine.is_manager)
 
     async def run(self, orders: "asyncio.Queue[str]") -> None:
         """Form the cluster, and carry out orders until cancelled."""
@@ -99,16 +101,14 @@ def _say(**fields: str) -> None:
 
 
 def _reserve_ports() -> socket.socket:
-    """Find three free ports. The first stays bound at the address without a manager, so no other cluster takes them."""
+    """Find a block of free ports. Its first stays bound, so that no other cluster takes the block."""
     for port in random.sample(_PORTS, 100):
-        with contextlib.suppress(OSError), contextlib.ExitStack() as trials:
-            for host in _HOSTS[:_MANAGERS]:
-                for offset in range(_PORTS.step):
-                    trials.enter_context(socket.socket()).bind((host, port + offset))
-            claim = trials.enter_context(socket.socket())
-            claim.bind((_HOSTS[-1], port))
-            return claim.dup()
-    raise NodeStateError(f"No ports from {_PORTS.start} on are free at {_HOSTS[0]} to {_HOSTS[-1]}.")
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            trials = [stack.enter_context(socket.socket()) for _ in range(_PORTS.step)]
+            for offset, trial in enumerate(trials):
+                trial.bind((HOST, port + offset))
+            return trials[0].dup()
+    raise NodeStateError(f"No ports from {_PORTS.start} on are free at {HOST}.")
 
 
 async def _serve(folder: Path, port: int) -> None:

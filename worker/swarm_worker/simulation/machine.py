@@ -23,19 +23,21 @@ from swarm_worker.node.join import join
 from swarm_worker.simulation.agent import SimulatedAgent
 from swarm_worker.simulation.answers import answer
 
+#: Of all machines. Calls on loopback always come from it, and Raft distrusts a peer that calls from another address.
+HOST = "127.0.0.1"
 _PR_SET_PDEATHSIG = 1
 
 
 class Machine:
     """A node whose parts can be killed and started again."""
 
-    def __init__(self, folder: Path, host: str, port: int, *, is_manager: bool) -> None:
+    def __init__(self, folder: Path, address: str) -> None:
+        """`address` is that of its manager; empty: it has none."""
         self.name = folder.name
-        self.address = f"{host}:{port}"
-        self.is_manager = is_manager
+        self.address = address
+        self.is_manager = bool(address)
         self.paths = NodePaths(folder, folder)
         self.session: Session | None = None
-        self._host = host
         self._agent = SimulatedAgent(NodeDescription(hostname=self.name, raftswarm_version=VERSION, simulated=True))
         self._manager: subprocess.Popen[bytes] | None = None
         self._worker: asyncio.Task[None] | None = None
@@ -73,7 +75,7 @@ class Machine:
                 self._agent,
                 self._pool,
                 managers,
-                node_address=self._host,
+                node_address=HOST,
                 on_managers=lambda _: None,
                 on_node=lambda _: None,
                 on_dial=self._tunnels.dial,

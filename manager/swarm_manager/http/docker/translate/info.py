@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from swarm_api.control_pb2 import GetInfoResponse
 from swarm_api.objects_pb2 import Node
+from swarm_api.text._simulation import SIMULATED_NOTICE
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.http.docker.translate.fields import Json
@@ -20,6 +21,7 @@ def info_json(info: GetInfoResponse, nodes: Sequence[Node], cluster: Json | None
     """Return the answer of /info. CPUs, memory and images are those of all nodes that are ready."""
     ready = [node.description for node in nodes if node.status.state == NODE_STATE_READY]
     own = next((node for node in nodes if node.id == info.node_id), Node())
+    warnings = [*info.warnings, SIMULATED_NOTICE] if own.description.simulated else info.warnings
     return {
         "ID": info.cluster_id,
         "Name": own.description.hostname,
@@ -53,5 +55,5 @@ def info_json(info: GetInfoResponse, nodes: Sequence[Node], cluster: Json | None
             "Managers": len(info.managers),
             "Cluster": cluster,
         },
-        "Warnings": [f"WARNING: {warning}" for warning in info.warnings],
+        "Warnings": [f"WARNING: {warning}" for warning in warnings],
     }
