@@ -26,7 +26,9 @@ def last_lines_on_failure(client: Client) -> Iterator[None]:
         yield
     except ClientError as error:
         for task_id in error.log_task_ids[:_MAX_TASKS]:
-            if lines := _read(client, task_id):
+            lines = _read(client, task_id)
+            is_quoted = len(lines) == 1 and f": {lines[0].text.decode(errors='replace').strip()}" in str(error)
+            if lines and not is_quoted:
                 _print(lines)
         raise
 

@@ -7,9 +7,11 @@ import re
 import sys
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, Self
 
+from swarm_api.client.errors import NotConvergedError, TasksFailedError, UpdateStoppedError
 from swarm_api.client.waiting import Convergence
 
 from swarm_cli.render.output import echo
@@ -113,15 +115,20 @@ class _Live(_Silent):
         from rich.live import Live
 
         self._live: Any = Live(console=Console(stderr=True, highlight=False), refresh_per_second=12, transient=False)
+        self._services: Sequence[Convergence] = ()
 
     def __enter__(self) -> Self:
         self._live.__enter__()
         return self
 
     def __exit__(self, *details: object) -> None:
+        if isinstance(error := details[1], NotConvergedError | TasksFailedError | UpdateStoppedError):
+            named = {word.rstrip(".") for word in re.findall(r"[\w.-]+", str(error))}  # it gives their reasons
+            self.show([replace(one, waiting_for="see below") if one.name in named else one for one in self._services])
         self._live.__exit__(*details)
 
     def show(self, services: Sequence[Convergence]) -> None:
+        self._services = services
         self._live.update(redrawable(progress_table(services), self._live.console.width))
 
 

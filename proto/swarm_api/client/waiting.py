@@ -232,7 +232,10 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
     raise_failure(service, progress)
     is_scheduled = service.spec.HasField("schedule")
     wanted = 0 if is_scheduled else progress.wanted
+    done = progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED, progress.VERDICT_STARTED)
     is_update = service.update_status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED)
+    # Earlier tasks also run before an update has begun, and after it has paused.
+    is_update |= not done and progress.running > progress.up_to_date
     return Convergence(
         service_id=service.id,
         name=service.spec.annotations.name,
@@ -240,7 +243,7 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         wanted=wanted,
         running=min(progress.completed, wanted) if is_job(service.spec) else progress.up_to_date,
         waiting_for=progress.waiting_for if progress.settling and not is_update else progress.reason,
-        done=progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED, progress.VERDICT_STARTED),
+        done=done,
         is_update=is_update,
         is_scheduled=is_scheduled,
         finished=progress.finished,
