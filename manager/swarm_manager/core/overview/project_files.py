@@ -75,9 +75,21 @@ def _split(view: View, service: Service, mount: Mount) -> Problem | None:
         severity=SEVERITY_WARNING,
         title=f"The folder at {mount.target} of {name_of(service)} is split into {len(copies)} copies",
         reason=f"What is written in one is missing in the others: {', '.join(places[:_NAMED_COPIES])}.",
-        remedy=Remedy(
+        remedy=_how_to_join(mount),
+    )
+
+
+def _how_to_join(mount: Mount) -> Remedy:
+    """A folder with files gets its copy at the first write. Of the others, the cluster does not know who wrote."""
+    backup = "save each copy with 'swarm-cli volume backup --node NODE NAME FILE'"
+    delete = "delete all but one with 'swarm-cli volume rm --node NODE NAME'"
+    if mount.project_folder and not (mount.has_ignored_database or mount.is_shared):
+        return Remedy(
             action="Stop the service, save all copies, and delete all but one. Then add what that one lacks.",
-            cli="stop the service, save each copy with 'swarm-cli volume backup --node NODE NAME FILE', and only then "
-            "delete all but one with 'swarm-cli volume rm --node NODE NAME'",
-        ),
+            cli=f"stop the service, {backup}, and only then {delete}",
+        )
+    return Remedy(
+        action="Stop the service. If it has written nothing there yet, delete all copies but one. Otherwise save them "
+        "first, and afterwards add what the remaining one lacks.",
+        cli=f"stop the service; if it may have written there, {backup}; then {delete}",
     )
