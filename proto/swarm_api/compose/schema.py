@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose.reader import Position
-from swarm_api.text.similar_names import did_you_mean
+from swarm_api.text.similar_names import closest
 
 _Schema = dict[str, Any]
 #: A part of the data, and the words that follow its path in a sentence.
@@ -21,6 +21,8 @@ _Violations = Iterator[tuple[Position, str]]
 
 UNKNOWN_KEY = "is not a key of the compose format"
 NO_SIMILAR_KEY = "; own keys begin with 'x-'."
+_ANY_NAME = "NAME"
+_MAX_PLACES = 2
 
 _TYPES = {
     dict: "object",
@@ -89,13 +91,47 @@ def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) 
         for inner in applying:
             yield from check(value, inner, (*position, key))
         if not applying and rules.get("additionalProperties") is False:
-            yield (*position, key), UNKNOWN_KEY + _hint(key, known)
+            yield (*position, key), UNKNOWN_KEY + _hint(key, known, position)
 
 
-def _hint(key: str, known: _Schema) -> str:
+def _hint(key: str, known: _Schema, holder: Position) -> str:
     if not known:
         return "; names are of letters, digits, '.', '_' and '-'."
-    return did_you_mean(key, known) or NO_SIMILAR_KEY
+    similar = closest(key, known)
+    meant = ([repr(similar)] if similar else []) + _nearest_places(key, holder)
+    return f"; did you mean {' or '.join(meant)}?" if meant else NO_SIMILAR_KEY
+
+
+def _nearest_places(key: str, holder: Position) -> list[str]:
+    """Return the paths at which the format has this key, within the innermost mapping around `holder` that has any."""
+    for depth in range(len(holder), -1, -1):
+        around = holder[:depth]
+        inside = [path[depth:] for path in _key_paths() if path[-1] == key and _leads_through(path, around)]
+        if paths := [path for path in inside if path and (*around, *path) != (*holder, key)]:
+            shortest = [path for path in paths if len(path) == min(map(len, paths))]
+            return [".".join(map(str, (*around, *path))) for path in shortest[:_MAX_PLACES]]
+    return []
+
+
+def _leads_through(path: tuple[str, ...], position: Position) -> bool:
+    return all(step in (_ANY_NAME, part) for step, part in zip(path, position, strict=False))
+
+
+@cache
+def _key_paths() -> list[tuple[str, ...]]:
+    """Return the path of each key that is not in a list."""
+    return list(_paths_below(schema(), ()))
+
+
+def _paths_below(rules: _Schema, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+    rules = _resolved(rules)
+    for option in rules.get("oneOf", ()):
+        yield from _paths_below(option, path)
+    for key, inner in rules.get("properties", {}).items():
+        yield (*path, key)
+        yield from _paths_below(inner, (*path, key))
+    for inner in rules.get("patternProperties", {}).values():
+        yield from _paths_below(inner, (*path, _ANY_NAME))
 
 
 def _check_list(items: list[Any], rules: _Schema, position: Position) -> _Violations:
