@@ -8,6 +8,8 @@ import gc
 import io
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, NoReturn, TextIO, cast
 
 from swarm_api.streams.heap import reuse_large_buffers
@@ -226,6 +228,7 @@ def cli(
     ctx.obj = Session(managers, context, state_dir, run_dir, output_format)
     ctx.call_on_close(ctx.obj.close)
     ctx.call_on_close(lambda: _publish_local_ports(ctx.obj))
+    ctx.with_resource(_preferring_project(ctx.obj))
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
@@ -247,6 +250,22 @@ def _publish_local_ports(session: Session) -> None:
         from swarm_cli.local_cluster import local_ports
 
         local_ports(session.client)
+
+
+@contextmanager
+def _preferring_project(session: Session) -> Iterator[None]:
+    """Reword an error about a missing object while the session can still ask for the project's own."""
+    try:
+        yield
+    except Exception as error:
+        if is_expected(error) and "did you mean" in str(error):
+            from swarm_api.client.errors import RequestError
+
+            from swarm_cli.actions.project_hints import with_project_hint
+
+            if isinstance(error, RequestError):
+                error.args = (with_project_hint(session, str(error)),)
+        raise
 
 
 def main() -> NoReturn:

@@ -13,6 +13,7 @@ from swarm_api.text.event_text import ACTIONS
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli import compat
+from swarm_cli.actions.project_hints import with_project_hint
 from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
 from swarm_cli.flags.object_names import NODE, SERVICE, STACK
 from swarm_cli.flags.param_type import MOMENT, Number
@@ -87,7 +88,7 @@ def _warn_of_typos(wanted: EventFilter) -> None:
             names = list(kind.names(current().client)) if written else []
             for name in written:
                 if name not in names and (hint := did_you_mean(name, names)):
-                    warn(f"There is no {kind.name} {name!r} now{hint}")
+                    warn(with_project_hint(current(), f"There is no {kind.name} {name!r} now{hint}"))
 
 
 def _report_gap(oldest: Timestamp) -> None:
