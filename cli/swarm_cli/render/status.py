@@ -9,7 +9,15 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarm_api.backups_pb2 import ListBackupsResponse
-from swarm_api.overview_pb2 import SEVERITY_ERROR, Judgement, OverviewChange, Problem, Problems, ServiceRow
+from swarm_api.overview_pb2 import (
+    SEVERITY_ERROR,
+    SEVERITY_WARNING,
+    Judgement,
+    OverviewChange,
+    Problem,
+    Problems,
+    ServiceRow,
+)
 from swarm_api.routes_pb2 import ListRoutesResponse
 from swarm_api.text.event_text import log_command
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
@@ -47,10 +55,26 @@ def print_status(status: Status) -> None:
         _print(_summary(things), title=title.ljust(_TITLE_WIDTH))
     problems = status.overview.problems
     if status.has_quorum and not problems.problems:
-        echo("\nNo problems.", color="green")
+        _print_conclusion(status)
     _print_problems(problems)
     for notice in status.overview.cluster.notices:
         _print_problem(notice, results=())
+
+
+def _print_conclusion(status: Status) -> None:
+    """End a status without problems. A row may be in trouble all the same, as after a deploy with a wrong port."""
+    # A stack only repeats its worst service, and a volume without backups is its user's choice.
+    unprotected = status.backups.unprotected if status.backups else ()
+    chosen = [copy.verdict for copy in unprotected if copy.verdict.severity < SEVERITY_ERROR]
+    troubled: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for title, things in _sections(status):
+        for name, judgement in () if title in ("Managers", "Stacks") else things:
+            if judgement.severity >= SEVERITY_WARNING and judgement not in chosen:
+                troubled[judgement.state, judgement.reason].append(name)
+    for (state, reason), names in troubled.items():
+        _print_problem(Problem(title=f"{_some(names, ', ')}: {state}", reason=reason), results=())
+    if not (troubled or status.overview.cluster.notices):
+        echo("\nNo problems.", color="green")
 
 
 def _sections(status: Status) -> Iterator[tuple[str, list[_Judged]]]:

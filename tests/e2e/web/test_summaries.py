@@ -39,6 +39,18 @@ def test_blocks_name_their_stacks_and_a_migration_counts_as_done(page):
     expect(page.get_by_role("row", name="two_migrate complete")).to_contain_text("1/1 done")
 
 
+def test_the_page_does_not_say_no_problems_after_a_deploy_with_a_wrong_port(page, swarm):
+    serve = ("busybox:local", "httpd", "-f")
+    swarm.cli("service", "create", "--name", "misled", "--init", "-p", "28080:80", *serve)
+    try:
+        swarm.cli("service", "update", "--publish-rm", "80", "--publish-add", "28080:81", "misled", check=False)
+        page.goto("/")
+        expect(page.get_by_text("misled: failed")).to_be_visible()
+        expect(page.get_by_text("No problems")).to_be_hidden()
+    finally:
+        swarm.cli("service", "rm", "misled")
+
+
 def test_no_line_is_missing_of_a_task_that_never_ran(page, swarm, tmp_path):
     (tmp_path / "bad.yml").write_text(COMPOSE.replace("exec sleep 9999", "exit 1"))
     assert swarm.cli("stack", "deploy", "-c", tmp_path / "bad.yml", "two", check=False).returncode

@@ -8,12 +8,12 @@ import { Button, Notice, Page, Status } from "@/ui";
 import { NodeMap } from "./NodeMap";
 
 export function ClusterPage() {
-  const isWell = problems.value?.problems.length === 0 && interruptedAt.value === undefined;
+  const hasNoProblems = problems.value?.problems.length === 0 && interruptedAt.value === undefined;
   const mayDeploy = may({ name: "DeployStack" });
   return (
     <Page
       title="Cluster"
-      status={isWell && <Status tone="ok">No problems</Status>}
+      status={hasNoProblems && <Conclusion />}
       summary={`${cluster.value?.name} · Raftswarm ${cluster.value?.version}`}
       actions={
         mayDeploy && (
@@ -33,6 +33,20 @@ export function ClusterPage() {
       <NodeMap />
     </Page>
   );
+}
+
+/** A row may be in trouble without a problem, as after a deploy with a wrong port. */
+function Conclusion() {
+  const rows = [...services.value.values(), ...nodes.value.values(), ...tasks.value.values()];
+  const troubled = rows.find(({ judgement }) => (judgement?.severity ?? Severity.NONE) >= Severity.WARNING);
+  if (troubled) {
+    return (
+      <Status tone="warning" title={troubled.judgement?.reason}>
+        {troubled.name}: {troubled.judgement?.state}
+      </Status>
+    );
+  }
+  return cluster.value?.notices.length ? null : <Status tone="ok">No problems</Status>;
 }
 
 function Totals() {
