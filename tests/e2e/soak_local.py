@@ -216,7 +216,8 @@ def test_the_tutorial(user):
         if output:
             wait_until(lambda s=script, o=output: user.run(f"{s}true").stdout == o, f"the output of {lines}", 60, 1)
         else:
-            user.run(f"set -e; {script}")
+            said = user.run(f"set -e; {script}").stderr
+            assert "x-routes" not in lines or "for shop.test, put 127.0.0.1" in said
 
 
 def test_removal_leaves_nothing_and_touches_nothing_else(user, before):

@@ -1,7 +1,7 @@
 """The URLs, ports and next runs that end a deploy."""
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from swarm_api.client._polling import poll
 from swarm_api.client.errors import ClientError
@@ -10,7 +10,8 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.routes_pb2 import ListRoutesResponse
 
 from swarm_cli.actions.show_ports import show_published_ports
-from swarm_cli.render.output import echo
+from swarm_cli.local_cluster import CONTEXT as LOCAL_CONTEXT
+from swarm_cli.render.output import echo, note
 from swarm_cli.render.runs import next_run
 from swarm_cli.session import Session
 
@@ -30,6 +31,17 @@ def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> N
 
             warn_of_proxies(answer.proxies)
             print_urls(routes)
+            if session.client.context_name == LOCAL_CONTEXT:
+                _note_names_that_lead_elsewhere(host for route in routes for host in route.route.hosts)
+
+
+def _note_names_that_lead_elsewhere(hosts: Iterable[str]) -> None:
+    """On a local cluster, the URL of a real site would show that site instead of the trial."""
+    if others := sorted({host for host in hosts if host.rpartition(".")[2] != "localhost"}):
+        note(
+            f"Only names that end in .localhost lead to this computer; for {', '.join(others)}, put 127.0.0.1 into "
+            "/etc/hosts, or give curl '--connect-to ::127.0.0.1:'."
+        )
 
 
 def show_ports_and_runs(session: Session, service_ids: Sequence[str]) -> None:

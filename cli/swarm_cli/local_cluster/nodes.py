@@ -4,6 +4,7 @@ import hashlib
 import io
 import json
 import tarfile
+import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Network
@@ -37,6 +38,7 @@ _IS_MEMBER = f"[ -e {STATE_DIR}/node/node.json ]"
 _AWAIT_DAEMON = "timeout 300 sh -c 'until [ -S /run/raftswarm/node.sock ]; do sleep 0.1; done'"
 _NEW_CONTEXT = """export XDG_CONFIG_HOME=$(mktemp -d -p /run); trap 'rm -r $XDG_CONFIG_HOME' EXIT
 swarm-cli context create local >&2 && swarm-cli context export local -"""
+_REMOVAL_TRIES = 10  # after Ctrl-C, the engine may still be ending a build
 _LITTLE_DISK_GIB = 5
 _FULL_DISK = 0.9  # nodes report a problem from here on
 
@@ -192,7 +194,14 @@ def remove_all(engine: Engine) -> bool:
     """Remove whatever has the label. Return whether there was anything."""
     was_there = False
     for noun, field in (("container", ".ID"), ("volume", ".Name"), ("network", ".ID"), ("image", ".ID")):
-        if found := {name for (name,) in engine.listed(noun, field)}:
-            engine.run(noun, "rm", *([] if noun == "network" else ["--force"]), *found)
+        for tries_left in reversed(range(_REMOVAL_TRIES)):
+            if not (found := {name for (name,) in engine.listed(noun, field)}):
+                break
             was_there = True
+            try:
+                engine.run(noun, "rm", *([] if noun == "network" else ["--force"]), *found)
+            except DockerError:
+                if not tries_left:
+                    raise
+                time.sleep(1)
     return was_there
