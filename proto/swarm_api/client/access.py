@@ -187,8 +187,8 @@ def _nothing_known(paths: NodePaths, addresses: tuple[str, ...]) -> str:
     lack = "has no certificate of a cluster" if addresses else "is not a node of a cluster"
     return (
         f"This machine {lack}, and no context is chosen: run 'swarm-cli init' or 'swarm-cli join' here, "
-        "'swarm-cli cluster up USER@HOST...' for other machines, or name a context with --context "
-        "('swarm-cli context create' on a manager makes one)."
+        "'swarm-cli cluster up USER@HOST...' for other machines, 'swarm-cli cluster local up' for a trial in Docker, "
+        "or name a context with --context ('swarm-cli context create' on a manager makes one)."
     )
 
 
