@@ -37,14 +37,14 @@ Typed = Callable[..., Result]
 
 
 @contextlib.contextmanager
-def reachable(cluster: ServedCluster) -> Iterator[str]:
+def reachable(cluster: ServedCluster, host: str = "127.0.0.1") -> Iterator[str]:
     """The address of the cluster's manager, for those whom it trusts now."""
     key, csr = new_key_and_csr()
     own = issue_from_csr(CA, csr, node_id="n1", role=ROLE_SERVER, cluster_id="cluster", now=utc_now())
     trust = TrustSource(lambda: cluster.cluster, CA.certificate_pem, lambda: cluster.snapshot.users)
     chain = [(key, own + CA.certificate_pem)]
     tls = grpc.ssl_server_credentials(chain, trust.current().roots, require_client_auth=True)
-    address = f"127.0.0.1:{free_port()}"
+    address = f"{host}:{free_port()}"
     authenticate = Authenticator(cluster, trust, Freshness(cluster, StoreLeadership(cluster)))
     server = Server(cluster, address, tls, authenticate)
     yield address

@@ -25,6 +25,8 @@ from swarm_cli.remote import manager
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.ssh import Connection
 from swarm_manager.store.interface import MemberStatus
+from swarm_worker.net.kernel.sysctl import has_ipv6
+from swarm_worker.node.addresses import is_on_this_machine
 
 from tests.unit.cli.conftest import Program, Run
 from tests.unit.cli.examined_nodes import CLOSED, NARROW, ExaminedNodes
@@ -600,3 +602,15 @@ def test_ipv4_is_taken_if_all_machines_reach_each_other_by_it(site, swarm, progr
     site.fault("n2", program_of_n2, script)
     printed = swarm("cluster", "up", "n1", "n2", "--print").out
     assert f"--advertise-address={advertised}" in printed
+
+
+@pytest.mark.skipif(not (has_ipv6() and is_on_this_machine("[::1]:1")), reason="the manager listens on ::1")
+def test_a_context_that_works_by_ipv6_also_has_the_name_that_ssh_uses(site, cluster, swarm):
+    with reachable(cluster, "[::1]") as served:
+        cluster.members["n1"] = MemberStatus("n1", raft_address(served), voter=True, reachable=True)
+        node = cluster.node("n1")
+        node.manager_address = served
+        cluster.put(node)
+        site.node("n1", is_manager=True)
+        assert swarm("cluster", "up", "n1").code == 0
+    assert context("default").managers == (served, served.replace("[::1]", "127.0.0.1"))
