@@ -5,11 +5,13 @@ A provider may change the prefix of all IPv6 addresses at once, and many clients
 
 import re
 import shlex
+import socket
 from collections.abc import Sequence
 
 from swarm_api.addresses import is_ipv6
 
 from swarm_cli.remote.machine import Machine, on_each
+from swarm_cli.remote.ssh import host_of
 
 _IPV4 = r"(\d{1,3}(?:\.\d{1,3}){3})"
 
@@ -22,7 +24,18 @@ def first_address(machines: Sequence[Machine]) -> str:
     interface = f"ip -o address show to {shlex.quote(first.facts.address)} | cut -d ' ' -f 2"
     shown = first.connection.run(f'ip -4 -o address show scope global dev "$({interface})"').out
     found = re.search(f"inet {_IPV4}", shown)
-    return found[1] if found and _reach_each_other(machines, found[1]) else first.facts.address
+    if found is None:
+        return first.facts.address
+    fits = _reach_each_other(machines, found[1]) if len(machines) > 1 else _has_name_for(first, found[1])
+    return found[1] if fits else first.facts.address
+
+
+def _has_name_for(machine: Machine, address: str) -> bool:
+    """Return whether ssh's name for it leads to the address. One behind NAT would shut out machines that come later."""
+    try:
+        return address in socket.gethostbyname_ex(host_of(machine.connection.destination))[2]
+    except (OSError, UnicodeError):
+        return False
 
 
 def _reach_each_other(machines: Sequence[Machine], manager: str) -> bool:

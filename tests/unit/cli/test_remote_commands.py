@@ -614,3 +614,15 @@ def test_a_context_that_works_by_ipv6_also_has_the_name_that_ssh_uses(site, clus
         site.node("n1", is_manager=True)
         assert swarm("cluster", "up", "n1").code == 0
     assert context("default").managers == (served, served.replace("[::1]", "127.0.0.1"))
+
+
+@pytest.mark.parametrize(
+    ("of_its_name", "advertised"),
+    [pytest.param("192.0.2.1", "192.0.2.1", id="its own"), pytest.param("198.51.100.1", "2001:db8::1", id="NAT")],
+)
+def test_one_machine_takes_the_ipv4_address_of_its_name(site, swarm, program, monkeypatch, of_its_name, advertised):
+    program("ip", NOTE + '\necho "inet 192.0.2.1/24"')
+    monkeypatch.setattr("socket.gethostbyname_ex", lambda name: (name, [], [of_its_name]))
+    site.machine("n1")
+    site.fault("n1", "ssh", "case $script in *'id -u'*) echo 0 2001:db8::1 22; exit ;; esac")
+    assert f"--advertise-address={advertised}" in swarm("cluster", "up", "n1", "--print").out
