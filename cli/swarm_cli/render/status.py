@@ -62,18 +62,19 @@ def print_status(status: Status) -> None:
 
 
 def _print_conclusion(status: Status) -> None:
-    """End a status without problems. A row may be in trouble all the same, as after a deploy with a wrong port."""
-    # A stack only repeats its worst service, and a volume without backups is its user's choice.
-    unprotected = status.backups.unprotected if status.backups else ()
-    chosen = [copy.verdict for copy in unprotected if copy.verdict.severity < SEVERITY_ERROR]
+    """End a status without problems. A row may have failed all the same, as after a deploy with a wrong port."""
     troubled: dict[tuple[str, str], list[str]] = defaultdict(list)
     for title, things in _sections(status):
-        for name, judgement in () if title in ("Managers", "Stacks") else things:
-            if judgement.severity >= SEVERITY_WARNING and judgement not in chosen:
+        if title in ("Managers", "Stacks"):  # they repeat nodes and services
+            continue
+        # A service whose earlier release still serves has only a warning.
+        least = SEVERITY_WARNING if title == "Services" else SEVERITY_ERROR
+        for name, judgement in things:
+            if judgement.severity >= least:
                 troubled[judgement.state, judgement.reason].append(name)
     for (state, reason), names in troubled.items():
         _print_problem(Problem(title=f"{_some(names, ', ')}: {state}", reason=reason), results=())
-    if not (troubled or status.overview.cluster.notices):
+    if not troubled:
         echo("\nNo problems.", color="green")
 
 

@@ -128,18 +128,25 @@ def test_status_explains_a_deploy_with_a_wrong_port_and_keeps_its_exit_code(shop
     assert done.code == 0
 
 
-@pytest.mark.parametrize("troubled", ["node", "service", "site", "notice"])
-def test_no_problems_is_not_said_beside_any_trouble(capsys, troubled):
+@pytest.mark.parametrize("troubled", ["node", "service", "site"])
+def test_no_problems_is_not_said_next_to_a_failure(capsys, troubled):
     judgement = Judgement(severity=SEVERITY_ERROR, state="bad", reason="It is broken.")
     overview, routes = OverviewChange(), ListRoutesResponse()
     add = {
         "node": lambda: overview.nodes.add(name="n1", leader=True, judgement=judgement),
         "service": lambda: overview.services.add(name="shop_web", stack="shop", judgement=judgement),
         "site": lambda: routes.routes.add(urls=["https://a.test"], judgement=judgement),
-        "notice": lambda: overview.cluster.notices.add(severity=SEVERITY_WARNING, reason="It is broken."),
     }
     add[troubled]()
     print_status(Status(overview, routes))
     printed = capsys.readouterr().out
     assert "No problems" not in printed
     assert printed.count("It is broken.") == 1
+
+
+def test_scripts_still_find_no_problems_next_to_a_mere_warning(capsys):
+    overview, routes = OverviewChange(), ListRoutesResponse()
+    overview.cluster.notices.add(severity=SEVERITY_WARNING, reason="A disk is slow.")
+    routes.routes.add(urls=["https://a.test"], judgement=Judgement(severity=SEVERITY_WARNING, state="hidden"))
+    print_status(Status(overview, routes))
+    assert "No problems." in capsys.readouterr().out

@@ -35,9 +35,9 @@ export function ClusterPage() {
   );
 }
 
-/** A row may be in trouble without a problem, as after a deploy with a wrong port. */
+/** A service may have failed without a problem, as after a deploy with a wrong port. */
 function Conclusion() {
-  const rows = [...services.value.values(), ...nodes.value.values(), ...tasks.value.values()];
+  const rows = [...services.value.values()];
   const troubled = rows.find(({ judgement }) => (judgement?.severity ?? Severity.NONE) >= Severity.WARNING);
   if (troubled) {
     return (
@@ -46,7 +46,7 @@ function Conclusion() {
       </Status>
     );
   }
-  return cluster.value?.notices.length ? null : <Status tone="ok">No problems</Status>;
+  return <Status tone="ok">No problems</Status>;
 }
 
 function Totals() {
