@@ -88,11 +88,13 @@ def sort_ports(ports: Iterable[PortConfig]) -> tuple[list[int], list[str]]:
 
 
 def _service_ports(client: Client) -> list[int]:
-    for services in poll(client.services.list, _ALLOCATION_WAIT_S, interval_s=0.05):
+    for listed in poll(client.services.list, _ALLOCATION_WAIT_S, interval_s=0.05):
+        services = [service for service in listed if not service.pending_delete]
         if not any(map(_awaits_number, services)):
             break
-    ports = [port for service in services for port in (*service.spec.endpoint.ports, *service.endpoint.ports)]
+    ports: list[PortConfig] = []
     for service in services:
+        ports += [*service.spec.endpoint.ports, *service.endpoint.ports, *service.retiring.ports]
         if any(_is_chosen_by_node(port) for port in service.spec.endpoint.ports):
             ports += [found.port for found in client.services.ports(service.id)]
     passed, others = sort_ports(ports)
