@@ -184,6 +184,17 @@ def test_ports_come_and_go_and_the_others_stay(user):
     assert forwarders() == earlier
 
 
+def test_a_port_for_the_loopback_answers_on_this_computer_also_after_it_loses_that_address(user):
+    server = "sh -c 'echo here >/index.html; exec busybox httpd -f -h /'"
+    user.run(f"swarm-cli service create --name near --init -p 127.0.0.1:8000:80 debian:bookworm-slim {server}")
+    assert user.run("swarm-cli service port near 80").stdout == "127.0.0.1:8000\n"
+    for _ in NODES:
+        assert user.run(f"{CURL} 127.0.0.1:8000").stdout == "here\n"
+    user.run("swarm-cli service update --publish-rm 80 --publish-add 8000:80 near")
+    assert user.run(f"{CURL} 127.0.0.1:8000").stdout == "here\n"
+    user.run("swarm-cli service rm near")
+
+
 def test_the_example_outlasts_a_killed_leader_and_a_restart_of_docker(user):
     urls = ("127.0.0.1:8080", "http://rnn.localhost")
     killed = leader(user)

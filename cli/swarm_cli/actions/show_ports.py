@@ -13,6 +13,7 @@ from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_cli.local_cluster import local_ports
+from swarm_cli.local_cluster.plan import is_forwardable
 from swarm_cli.render.output import echo, note
 from swarm_cli.render.tasks import ports_text
 from swarm_cli.session import Session
@@ -39,7 +40,7 @@ def address_for_user(found: PortAddress, entrance: Entrance) -> tuple[str, int]:
     port = found.port
     is_bound = bool(port.host_ip) and not ip_address(port.host_ip).is_unspecified
     local_port = (entrance.local_ports or {}).get(port.published_port)
-    if local_port and port.protocol == PortConfig.PROTOCOL_TCP and not is_bound:
+    if local_port and is_forwardable(port):
         return "127.0.0.1", local_port
     is_at_entrance = _is_on_every_node(port) or entrance.node_id in found.node_ids
     if entrance.host and is_at_entrance and not is_bound:
@@ -72,7 +73,8 @@ def port_lines(name: str, ports: Iterable[PortAddress], entrance: Entrance) -> l
         host, number = address_for_user(found, entrance)
         port = found.port
         shown = PortConfig(host_ip=host, published_port=number, target_port=port.target_port, protocol=port.protocol)
-        by_place.setdefault(_place(found), []).append(shown)
+        is_forwarded = entrance.local_ports is not None and is_forwardable(port)
+        by_place.setdefault("" if is_forwarded else _place(found), []).append(shown)
     lines = [f"{name}: {ports_text(shown)}{place}" for place, shown in by_place.items()]
     if len(lines) > _MAX_LINES:
         lines[_MAX_LINES:] = [f"{name}: 'swarm-cli service port {name}' lists the rest"]

@@ -1,4 +1,5 @@
-# Starts a node of a local cluster. $1 is the address and prefix length of its engine's default bridge.
+# Starts a node of a local cluster. $1 is the address and prefix length of its engine's default bridge, and $2
+# has the settings of its relay.
 set -e
 cd /sys/fs/cgroup
 if [ -e cgroup.controllers ]; then # v2: a group that hands controllers down may hold no process
@@ -13,6 +14,9 @@ mount --make-rshared /
 
 # The node's name server is on its loopback, which builds cannot reach. Docker would give them public ones instead.
 dnsmasq --conf-file=/dev/null --no-hosts --bind-dynamic --listen-address="${1%/*}"
+
+printf %s "$2" >/run/relay.cfg
+haproxy -D -f /run/relay.cfg
 
 while true; do
     dockerd --live-restore --userland-proxy=false --log-level=warn --bip="$1" --dns="${1%/*}" \

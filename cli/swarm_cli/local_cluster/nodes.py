@@ -26,6 +26,7 @@ from swarm_cli.local_cluster.plan import (
     container_of,
     for_nodes,
     local_ports_for,
+    relay_settings,
     volumes_of,
 )
 from swarm_cli.render.machine_progress import MachineProgress
@@ -164,6 +165,7 @@ class Nodes:
         words += ["--privileged", "--userns=host", "--cgroupns=private", "--tmpfs=/run:exec"]
         words += [f"--volume={volume}:{folder}" for volume, folder in volumes_of(node).items()]
         words += [f"--ip={self._addresses.nodes[node]}", self._image, "sh", "/boot.sh", self._addresses.inner_bridge]
+        words.append(relay_settings(self._addresses))
         port = self._engine.start_on_free_port(
             local_ports_for(NODES[node]),
             lambda local: [f"--publish={LOOPBACK}:{local}:{API_PORT}", *words],

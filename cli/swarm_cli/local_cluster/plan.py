@@ -2,11 +2,12 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
 from swarm_api.defaults import API_PORT, STATE_DIR
+from swarm_api.types_pb2 import PortConfig
 
 LABEL = "raftswarm.local"  # its value is the kind of the object
 NETWORK = "raftswarm-local"
@@ -14,6 +15,8 @@ LOOPBACK = "127.0.0.1"
 NODES = {"n1": 23770, "n2": 23780, "n3": 23790}  # with the local port that its manager gets, if that is free
 _PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
 _OTHER_PORTS = 10
+_RELAY_PORT = 2370
+_LIMITS = ("global", "maxconn 2000", "defaults", "timeout connect 1s", "timeout client 24d", "timeout server 24d")
 
 
 @dataclass(frozen=True)
@@ -93,15 +96,34 @@ def _is_on_loopback(proxy: str) -> bool:
     return host in ("localhost", "::1") or host.startswith("127.")
 
 
-def forwarder_settings(port: int, nodes: Iterable[str]) -> str:
+def forwarder_settings(port: int, nodes: Iterable[str], *, to_loopback: bool) -> str:
     """Return HAProxy's settings for passing a port on to any node that takes the connection.
 
     The check asks the manager's port, so that applications see no connections but the user's.
     """
-    lines = ["global", "maxconn 2000", "listen port", f"bind :{port}", "balance roundrobin"]
-    lines += ["timeout connect 1s", "timeout client 24d", "timeout server 24d"]
+    target = f"{_RELAY_PORT} send-proxy" if to_loopback else str(port)
+    lines = [*_LIMITS, "listen port", f"bind :{port}", "balance roundrobin"]
     lines += ["retries 5", "option redispatch 1", "option allbackups"]
     for node in nodes:
-        lines.append(f"server {node} {node}:{port} check port {API_PORT} inter 1s fall 2 rise 1")
-        lines.append(f"server {node}-unchecked {node}:{port} backup")  # tasks also run while no manager does
+        lines.append(f"server {node} {node}:{target} check port {API_PORT} inter 1s fall 2 rise 1")
+        lines.append(f"server {node}-unchecked {node}:{target} backup")  # tasks also run while no manager does
     return "\n".join([*lines, ""])
+
+
+def relay_settings(addresses: Addresses) -> str:
+    """Return HAProxy's settings for a node's relay, by which forwarders reach ports such as `127.0.0.1:8000:80`.
+
+    A server without a port gets the one that the forwarder names in the PROXY header.
+    """
+    lines = [*_LIMITS, "listen relay", f"bind :{_RELAY_PORT} accept-proxy", f"server loopback {LOOPBACK}"]
+    lines.append(f"tcp-request connection reject unless {{ src {addresses.for_forwarders} }}")
+    return "\n".join([*lines, ""])
+
+
+def is_forwardable(port: PortConfig) -> bool:
+    """Say whether a forwarder can reach the port. A relay cannot try another node, so all nodes must have its port."""
+    if port.protocol != PortConfig.PROTOCOL_TCP:
+        return False
+    if port.host_ip == LOOPBACK:
+        return port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS and port.local != PortConfig.LOCAL_ONLY
+    return not port.host_ip or ip_address(port.host_ip).is_unspecified

@@ -7,7 +7,6 @@ cutting the connections of others.
 import fcntl
 from collections.abc import Collection, Iterable
 from functools import cache
-from ipaddress import ip_address
 
 from swarm_api.addresses import join_address
 from swarm_api.client._polling import poll
@@ -23,7 +22,7 @@ from swarm_api.types_pb2 import PortConfig
 from swarm_cli.errors import CliError
 from swarm_cli.local_cluster import nodes, own_context
 from swarm_cli.local_cluster.engine import Engine
-from swarm_cli.local_cluster.plan import LABEL, LOOPBACK, NETWORK, forwarder_settings, local_ports_for
+from swarm_cli.local_cluster.plan import LABEL, LOOPBACK, NETWORK, forwarder_settings, is_forwardable, local_ports_for
 from swarm_cli.render.output import warn
 
 MAX_PORTS = 50
@@ -60,7 +59,8 @@ def publish(engine: Engine, client: Client) -> dict[int, int]:
             of_routes = {}
         web_port = (spec.web.port or WEB_PORT) if spec.web.enabled else 0
         wanted = {web_port, spec.docker_port, *of_routes.values(), *of_services} - {0}
-        forwarders = _Forwarders(engine, wanted)
+        on_loopback = {number for number, port in of_services.items() if port.host_ip == LOOPBACK}
+        forwarders = _Forwarders(engine, wanted, on_loopback)
         for setting, port in of_routes.items():
             if port not in of_services:
                 _publish_route_port(client, forwarders, setting, port)
@@ -72,22 +72,21 @@ def publish(engine: Engine, client: Client) -> dict[int, int]:
         return forwarders.local
 
 
-def sort_ports(ports: Iterable[PortConfig]) -> tuple[list[int], list[str]]:
-    """Return the ports that get a forwarder, and the names of the others."""
-    passed, others = set[int](), list[str]()
+def sort_ports(ports: Iterable[PortConfig]) -> tuple[dict[int, PortConfig], list[str]]:
+    """Return the ports that get a forwarder, by their numbers, and the names of the others."""
+    passed, others = dict[int, PortConfig](), list[str]()
     for port in sorted((port for port in ports if port.published_port), key=lambda port: port.published_port):
         number = port.published_port
-        is_bound = bool(port.host_ip) and not ip_address(port.host_ip).is_unspecified
         has_room = number in passed or len(passed) < MAX_PORTS
-        if port.protocol == PortConfig.PROTOCOL_TCP and has_room and not is_bound:
-            passed.add(number)
+        if is_forwardable(port) and has_room:
+            passed.setdefault(number, port)
         else:
-            name = join_address(port.host_ip, number) if is_bound else number
+            name = join_address(port.host_ip, number) if port.host_ip else number
             others.append(f"{name}/{label(PortConfig.Protocol, port.protocol)}")
-    return sorted(passed), list(dict.fromkeys(others))
+    return passed, list(dict.fromkeys(others))
 
 
-def _service_ports(client: Client) -> list[int]:
+def _service_ports(client: Client) -> dict[int, PortConfig]:
     for listed in poll(client.services.list, _ALLOCATION_WAIT_S, interval_s=0.05):
         services = [service for service in listed if not service.pending_delete]
         if not any(map(_awaits_number, services)):
@@ -102,7 +101,7 @@ def _service_ports(client: Client) -> list[int]:
         some = ", ".join(others[:5]) + (", ..." if others[5:] else "")
         _warn_once(
             f"These ports answer only inside the cluster: {some}. This computer gets up to {MAX_PORTS} ports, if they "
-            "are TCP and name no address."
+            f"are TCP and name no address but {LOOPBACK}."
         )
     return passed
 
@@ -140,29 +139,32 @@ def _name_web_page(client: Client, spec: ClusterSpec, url: str) -> None:
 class _Forwarders:
     """The forwarders that run and are wanted. The others are removed at once."""
 
-    def __init__(self, engine: Engine, wanted: Collection[int]) -> None:
+    def __init__(self, engine: Engine, wanted: Collection[int], on_loopback: Collection[int]) -> None:
         image, addresses = nodes.image_in_use(engine), nodes.known_addresses(engine)
         if image is None or addresses is None:
             raise CliError("Docker has no node of a local cluster.")
         self._engine, self._image, self._nodes = engine, image, list(addresses.nodes.values())
-        self.wanted = set(wanted)
+        self.wanted, self._on_loopback = set(wanted), on_loopback
         self.local: dict[int, int] = {}  # by the cluster's port
-        fields = (".ID", ".State", f'.Label "{LABEL}.port"', f'.Label "{LABEL}.local-port"')
-        for container, state, port, local in engine.listed("container", *fields, kind="forwarder"):
-            if state == "running" and int(port) in wanted:
+        fields = (".ID", ".State", *(f'.Label "{LABEL}.{name}"' for name in ("relayed", "port", "local-port")))
+        for container, state, relayed, port, local in engine.listed("container", *fields, kind="forwarder"):
+            if state == "running" and int(port) in wanted and relayed == str(int(port) in on_loopback):
                 self.local[int(port)] = int(local)
             else:
                 engine.run("rm", "--force", container)
 
     def add(self, port: int, *, moves: bool = False) -> int:
         """Start a forwarder and return its local port. With `moves`, it leads to the same port of the nodes."""
+        is_relayed = port in self._on_loopback
 
         def arguments(local: int) -> list[str]:
             target = local if moves else port
             labels = [f"{LABEL}=forwarder", f"{LABEL}.port={target}", f"{LABEL}.local-port={local}"]
+            labels.append(f"{LABEL}.relayed={is_relayed}")
             words = [f"--name={_name(target)}", f"--publish={LOOPBACK}:{local}:{target}"]
             words += [f"--label={one}" for one in labels]
-            return [*words, self._image, "sh", "-c", _RUN_HAPROXY, forwarder_settings(target, self._nodes)]
+            settings = forwarder_settings(target, self._nodes, to_loopback=is_relayed)
+            return [*words, self._image, "sh", "-c", _RUN_HAPROXY, settings]
 
         local = self._engine.start_on_free_port(local_ports_for(port, self.wanted), arguments)
         target = local if moves else port

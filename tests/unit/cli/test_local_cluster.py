@@ -73,9 +73,13 @@ def test_only_tcp_without_an_address_is_passed_on_and_the_rest_is_named():
         PortConfig(published_port=53, protocol=UDP),
         PortConfig(published_port=80, host_ip="0.0.0.0"),
         PortConfig(published_port=5432, host_ip="127.0.0.1"),
+        PortConfig(published_port=5433, host_ip="127.0.0.1", publish_mode=PortConfig.PUBLISH_MODE_HOST),
+        PortConfig(published_port=5434, host_ip="192.0.2.1"),
         PortConfig(target_port=9000),
     ]
-    assert sort_ports(ports * 2) == ([53, 80], ["53/udp", "127.0.0.1:5432/tcp"])
+    passed, others = sort_ports(ports * 2)
+    assert list(passed) == [53, 80, 5432]
+    assert others == ["53/udp", "127.0.0.1:5433/tcp", "192.0.2.1:5434/tcp"]
 
 
 def test_ports_beyond_the_limit_are_named():
