@@ -16,7 +16,7 @@ from testbed.layout import SYSTEM_PATH
 from testbed.process import run
 from testbed.roots import cached
 
-_RELEASE = "trixie"
+RELEASE = "trixie"
 _TIMEOUT_S = 3600
 
 # Becomes its arguments, in a user namespace with our ids. Only a process outside may map more than one.
@@ -43,11 +43,29 @@ for name in dev proc sys; do mount --rbind /$name "$0/$name"; done
 exec chroot "$0" env -i PATH={SYSTEM_PATH} HOME=/root LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive "$@"
 """
 
+# $0 = a root for this machine's processor, $1 = the emulated root, $2 = a folder in that.
+_COMPILE = """
+set -e
+mount --mkdir --bind "$1$2" "$0$2"
+exec chroot "$0" /usr/bin/python3 -I -m compileall -q "$2"
+"""
+
 
 def make_root(target: Path, packages: Sequence[str]) -> None:
     """Put a new root with these packages at `target`."""
-    original = cached(f"{_RELEASE}-arm64", packages, lambda folder: _bootstrap(packages, folder))
+    original = cached(f"{RELEASE}-arm64", packages, lambda folder: _bootstrap(packages, folder))
     run(["cp", "--archive", original, target])
+
+
+def install(root: Path, package: str) -> None:
+    """Install our package from a path in the root, which has its dependencies.
+
+    Bytecode is the same on all processors. Compiled here, it spares the package's script minutes of emulation.
+    """
+    run(inside(root, ["dpkg", "--unpack", package]), timeout_s=_TIMEOUT_S)
+    python = cached(RELEASE, ["python3"], _fetch_python)
+    run(["unshare", "--mount", "sh", "-c", _COMPILE, python, root, "/usr/lib/raftswarm/lib"], timeout_s=_TIMEOUT_S)
+    run(inside(root, ["dpkg", "--configure", "--pending"]), timeout_s=_TIMEOUT_S)
 
 
 def inside(root: Path, argv: Sequence[str]) -> list[str]:
@@ -56,14 +74,14 @@ def inside(root: Path, argv: Sequence[str]) -> list[str]:
 
 
 def _emulated(argv: Sequence[str]) -> list[str]:
-    emulator = cached(_RELEASE, ["qemu-user"], _fetch_emulator) / "qemu-aarch64"
+    emulator = cached(RELEASE, ["qemu-user"], _fetch_emulator) / "qemu-aarch64"
     return ["sh", "-c", _UNSHARE, "unshare", "sh", "-c", _REGISTER, str(emulator), *argv]
 
 
 def _fetch_emulator(target: Path) -> None:
     """Only unpack it: installing may register it for the whole machine."""
     with tempfile.TemporaryDirectory(dir=target.parent) as work:
-        apt = Apt(Path(work), _RELEASE)
+        apt = Apt(Path(work), RELEASE)
         (package,) = apt.offered(["qemu-user"])
         apt.download([package])
         run(["dpkg-deb", "--extract", Path(work, package.file), work])
@@ -71,7 +89,12 @@ def _fetch_emulator(target: Path) -> None:
         shutil.copy(Path(work, "usr/bin/qemu-aarch64"), target)
 
 
+def _fetch_python(target: Path) -> None:
+    options = ["--variant=extract", "--include=base-files,python3"]
+    run(["unshare", "--mount", "mmdebstrap", *options, RELEASE, target, debian_source()], timeout_s=_TIMEOUT_S)
+
+
 def _bootstrap(packages: Sequence[str], target: Path) -> None:
     options = ["--arch=arm64", "--variant=apt", f"--include={','.join(packages)}", "--dpkgopt=force-unsafe-io"]
-    bootstrap = ["mmdebstrap", "--mode=unshare", "--skip=check/qemu", *options, _RELEASE, str(target), debian_source()]
+    bootstrap = ["mmdebstrap", "--mode=unshare", "--skip=check/qemu", *options, RELEASE, str(target), debian_source()]
     run(_emulated(bootstrap), timeout_s=_TIMEOUT_S)

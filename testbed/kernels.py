@@ -37,7 +37,6 @@ Run a command on the kernel of a Debian release, in a virtual machine. Needs roo
 The command sees this machine's files and has no network. What it writes is discarded. The processor is
 emulated, so that it works within virtual machines, too: everything takes about ten times as long.
 """
-_KERNEL = "linux-image-amd64"
 _BOOT_MODULES = ("virtio_pci", "virtio_console", "9pnet_virtio", "9p", "overlay")
 _EXCHANGE = "/run/exchange"
 
@@ -87,17 +86,17 @@ def run_on(release: str, command: Sequence[str], memory_gib: int) -> int:
         raise RequirementMissing("the virtual machine runs this machine's programs: use an amd64 machine")
     run([CHECKOUT / "scripts" / "setup", "kernel"], timeout_s=900)
     run([CHECKOUT / "scripts" / "testbed", "images"], timeout_s=900)  # the virtual machine can download nothing
-    kernel = _fetch(release)
+    kernel = fetch(release, "amd64")
     with tempfile.TemporaryDirectory(prefix="kernel-") as name:
         exchange = Path(name)
         variables = {**os.environ, SLOWNESS_VARIABLE: "10"}
         words = shlex.join(["env", "-i", *(f"{key}={value}" for key, value in variables.items()), *command])
         script = _COMMAND.format(folder=shlex.quote(os.getcwd()), command=words, exchange=_EXCHANGE)
         (exchange / "command").write_text(script)
+        init = _INIT.format(modules=shlex.quote(str((kernel / "lib/modules").resolve())), exchange=_EXCHANGE)
         qemu = [
-            *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot"),
-            *("-accel", "tcg", "-cpu", "Nehalem", "-smp", str(os.cpu_count()), "-m", f"{memory_gib}G"),
-            *("-kernel", str(next(kernel.glob("boot/vmlinuz-*"))), "-initrd", str(_initramfs(kernel, exchange))),
+            *("qemu-system-x86_64", *boot_options(kernel, _BOOT_MODULES, init, exchange)),
+            *("-cpu", "Nehalem", "-smp", str(os.cpu_count()), "-m", f"{memory_gib}G"),
             *("-append", "console=ttyS0 quiet mitigations=off panic=-1", "-serial", f"file:{exchange}/console"),
             *("-chardev", "stdio,id=out", "-device", "virtio-serial", "-device", "virtconsole,chardev=out"),
             *("-virtfs", "local,path=/,mount_tag=root,security_model=none,readonly=on,multidevs=remap"),
@@ -111,17 +110,17 @@ def run_on(release: str, command: Sequence[str], memory_gib: int) -> int:
         return int((exchange / "status").read_text())
 
 
-def _fetch(release: str) -> Path:
+def fetch(release: str, architecture: str) -> Path:
     """The folder in the cache with a release's kernel, its modules and busybox."""
-    target = cache_folder().with_name("kernels") / release
+    target = cache_folder().with_name("kernels") / f"{release}-{architecture}"
     with locked(target.parent):
         if target.exists():
             return target
         with tempfile.TemporaryDirectory(dir=target.parent, prefix="archives-") as name:
             archives, root = Path(name), Path(name, "root")
-            apt = Apt(archives, release)
+            apt = Apt(archives, release, architecture)
             packages = apt.offered(["busybox-static"])
-            packages += apt.offered(apt.dependencies(_KERNEL))
+            packages += apt.offered(apt.dependencies(f"linux-image-{architecture}"))
             apt.download(packages)
             for package in packages:
                 run(["dpkg-deb", "-x", archives / package.file, root])
@@ -132,24 +131,31 @@ def _fetch(release: str) -> Path:
             return root.rename(target)
 
 
+def boot_options(kernel: Path, modules: Sequence[str], init: str, folder: Path) -> list[str]:
+    """Return QEMU's options that boot a fetched kernel into the script `init`, with these modules in /modules."""
+    image = next(kernel.glob("boot/vmlinuz-*"))
+    initramfs = _initramfs(kernel, modules, init, folder)
+    bare = ["-nodefaults", "-display", "none", "-no-reboot", "-accel", "tcg"]
+    return [*bare, "-kernel", str(image), "-initrd", str(initramfs)]
+
+
 def _version(kernel: Path) -> str:
     return next((kernel / "lib" / "modules").iterdir()).name
 
 
-def _initramfs(kernel: Path, folder: Path) -> Path:
-    """Write the file system with which a kernel mounts this machine's root."""
+def _initramfs(kernel: Path, modules: Sequence[str], init: str, folder: Path) -> Path:
+    """Write the file system with which a kernel mounts its root."""
     root, archive = folder / "initramfs", folder / "initramfs.cpio"
     (root / "modules").mkdir(parents=True)
-    needed = run(["modprobe", "-d", kernel, "-S", _version(kernel), "--show-depends", "-a", *_BOOT_MODULES]).stdout
+    needed = run(["modprobe", "-d", kernel, "-S", _version(kernel), "--show-depends", "-a", *modules]).stdout
     in_order = dict.fromkeys(Path(line.split()[1]) for line in needed.splitlines() if line.startswith("insmod"))
     for number, module in enumerate(in_order):
         data = module.read_bytes()
         (root / "modules" / f"{number:02}.ko").write_bytes(lzma.decompress(data) if module.suffix == ".xz" else data)
     shutil.copy(kernel / "bin" / "busybox", root)
-    modules = shlex.quote(str((kernel / "lib" / "modules").resolve()))
-    (root / "init").write_text(_INIT.format(modules=modules, exchange=_EXCHANGE))
+    (root / "init").write_text(init)
     (root / "init").chmod(0o755)
-    run(["sh", "-c", 'cd "$0" && find . | ./busybox cpio -o -H newc >"$1"', root, archive])
+    run(["sh", "-c", 'cd "$0" && find . | cpio --quiet -o -H newc >"$1"', root, archive])
     return archive
 
 

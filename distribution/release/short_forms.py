@@ -17,7 +17,7 @@ ALONE = {
 
 #: The longest are first, so that none runs by itself at the end.
 SIDE_BY_SIDE = {
-    "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call'",
+    "arm64": "scripts/soak arm64 -k 'programs_start or native or system_call or OwnKernel'",
     "upgrade": "scripts/soak upgrade",
     "operator": "SOAK_SEED=1 SOAK_ROUNDS=2 scripts/soak operator",
     "ssh": "scripts/soak ssh -k upgrade_of_five",
