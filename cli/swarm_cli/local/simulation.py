@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -70,8 +69,6 @@ def simulation() -> Iterator[Simulation]:
     """Start a simulated cluster, and remove it afterwards. Raises CliError."""
     if sys.platform != "linux":
         raise CliError("The managers run only on Linux; use a virtual machine, WSL or a container.")
-    if not hasattr(os, "memfd_create"):
-        raise CliError("The managers need os.memfd_create, which this Python lacks; use your distribution's Python.")
     command = [sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "swarm_worker.simulation"]
     # In a session of its own, it outlives a signal to our process group, and can clean up.
     with subprocess.Popen(

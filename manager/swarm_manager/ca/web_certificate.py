@@ -12,7 +12,6 @@ Theory of operation
 
 import contextlib
 import hmac
-import os
 import ssl
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
@@ -24,6 +23,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from swarm_api.addresses import is_ip
+from swarm_api.files._key_file import key_file
 from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
 from swarm_api.security.identity import CertificateError, key_to_pem, key_usage, load_certificate, load_key
 
@@ -81,12 +81,10 @@ def server_context(pem: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2  # nginx before 1.23 offers no more to its upstreams
     context.set_alpn_protocols(["http/1.1"])
-    # The ssl module reads a chain from a file only; a memory file keeps the key off the disk.
-    with os.fdopen(os.memfd_create("raftswarm-web", os.MFD_CLOEXEC), "wb") as file:
-        file.write(pem.translate(None, b"\x00\xef\xbb\xbf\xfe\xff"))  # PEM is ASCII: these are from a BOM or UTF-16
-        file.flush()
+    pem = pem.translate(None, b"\x00\xef\xbb\xbf\xfe\xff")  # PEM is ASCII: these are from a BOM or UTF-16
+    with key_file(pem) as path:
         try:
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=b"")  # None would ask the terminal
+            context.load_cert_chain(path, password=b"")  # None would ask the terminal
         except OSError as error:
             raise CertificateError(_reason(error)) from error
     return context

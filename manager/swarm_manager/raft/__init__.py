@@ -1,6 +1,7 @@
 """Raft: PySyncObj 0.3.17 made safe.  docs/internals/raft.md says what it promises; consensus/replica.py, how to use it.
 
-A library: imports nothing else of the manager, and of swarm_api only `epochs`.  No other package uses PySyncObj.
+A library: imports nothing else of the manager, and of swarm_api only `epochs` and `key_file`.
+No other package uses PySyncObj.
 """
 
 from swarm_manager.raft.config import Member, Membership, RaftConfig

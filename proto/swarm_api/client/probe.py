@@ -7,19 +7,17 @@ TCP, TLS, the first bytes of HTTP/2 - to find out which one fails.
 import contextlib
 import enum
 import errno
-import os
 import selectors
 import socket
 import ssl
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import NamedTuple, Self
 
 from swarm_api.addresses import split_address
 from swarm_api.client.access import Credentials, Endpoint
+from swarm_api.files._key_file import key_file
 from swarm_api.naming import MANAGER_SERVER_NAME
 
 _CERT_NOT_YET_VALID = 9  # X509_V_ERR_CERT_NOT_YET_VALID of OpenSSL
@@ -188,18 +186,6 @@ def _tls_context(credentials: Credentials) -> "ssl.SSLContext":
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["h2"])
     context.load_verify_locations(cadata=credentials.ca_pem.decode("ascii", "replace"))
-    with _private_file() as path:  # ssl reads keys only from files
-        path.write_bytes(credentials.certificate_pem + b"\n" + credentials.key_pem)
+    with key_file(credentials.certificate_pem + b"\n" + credentials.key_pem) as path:
         context.load_cert_chain(path)
     return context
-
-
-@contextlib.contextmanager
-def _private_file() -> Iterator[Path]:
-    """Yield an empty file. It is never on disk, except with a Python that lacks the call: on macOS, or from conda."""
-    if hasattr(os, "memfd_create"):
-        with os.fdopen(os.memfd_create("client")) as file:
-            yield Path(f"/proc/self/fd/{file.fileno()}")
-    else:
-        with tempfile.TemporaryDirectory() as folder:
-            yield Path(folder, "client.pem")

@@ -190,11 +190,13 @@ def test_a_second_cluster_keeps_to_loopback_ignores_other_clusters_and_leaves_no
     assert running_tasks(cluster)
 
 
-def test_a_python_without_memory_files_is_refused():
-    program = "import os; del os.memfd_create; from swarm_cli.main import main; main()"
-    done = run([sys.executable, "-c", program, "cluster", "simulate"], check=False)
-    (sentence,) = done.stderr.splitlines()
-    assert "memfd_create" in sentence
+def test_it_runs_on_a_python_without_memory_files(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text("import os; del os.memfd_create")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    done = subprocess.run(
+        [CLI, "cluster", "simulate", "--format=json"], input="", capture_output=True, text=True, check=True
+    )
+    assert len(json.loads(done.stdout)["managers"]) == 3
 
 
 def test_the_demo_survives_a_killed_leader():

@@ -1,9 +1,10 @@
 """This member's certificate for the Raft links, and what a peer's certificate must say."""
 
-import os
 import ssl
 from collections.abc import Callable
 from typing import Any, Protocol
+
+from swarm_api.files._key_file import key_file
 
 from swarm_manager.raft.errors import InvalidConfig
 
@@ -89,10 +90,6 @@ def _context(protocol: int, credentials: Credentials) -> ssl.SSLContext:
     context.check_hostname = False  # the node id is in the subject, and TlsLink compares it with the one dialled
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=credentials.ca_pem.decode("ascii"))
-    # The ssl module reads a chain from a file only; a memory file keeps the key off the disk.
-    handle = os.memfd_create("raftswarm-tls", os.MFD_CLOEXEC)
-    with os.fdopen(handle, "wb") as file:
-        file.write(credentials.certificate_pem + credentials.key_pem)
-        file.flush()
-        context.load_cert_chain(f"/proc/self/fd/{handle}")
+    with key_file(credentials.certificate_pem + credentials.key_pem) as path:
+        context.load_cert_chain(path)
     return context
