@@ -179,4 +179,4 @@ def _notes(release: WrittenRelease, volume: str, answer: PreviewFilesResponse) -
     if release.files.belongs_to_cluster:
         return
     if lacking := [path for path in _paths(release, answer.kept) if not is_within(path, release.files.left_out)]:
-        yield sentences.kept(target, lacking)
+        yield sentences.kept(target, lacking, follows_checkout=release.files.follows_checkout)

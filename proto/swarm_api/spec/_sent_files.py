@@ -210,22 +210,10 @@ class SentFiles:
             return False
         if not self.facts.path and any(map(is_cache, path.split("/"))):
             return True
-        if state != IGNORED or self.has_build_next_to(path):
+        if state != IGNORED:
             return False
         made_here = (folder for folder in self._ignored_parents(path) if folder not in self._in_every_checkout)
         return self.folders_with_files.isdisjoint(made_here)
-
-    def has_build_next_to(self, path: str) -> bool:
-        """Say whether the path's folder is an ignored one with a placeholder such as `.gitkeep`, and ignored files."""
-        # What another checkout has sent there, such as a key in `certs`, need not be of an earlier build.
-        return self.facts.is_sole and posixpath.dirname(path) in self._builds_with_placeholder
-
-    @cached_property
-    def _builds_with_placeholder(self) -> frozenset[str]:
-        filled = {posixpath.dirname(path) for path in self.files if self.is_ignored(path)}
-        with_sources = _folders_around(path for path in self.files if not self.is_ignored(path))
-        folders = (self._in_every_checkout & filled & self.entries.keys()) - with_sources
-        return frozenset(filter(self.is_ignored, folders))
 
     def _ignored_parents(self, path: str) -> list[str]:
         return [folder for folder in parents_of(path) if folder in self.entries and self.is_ignored(folder)]

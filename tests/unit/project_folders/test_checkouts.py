@@ -1,6 +1,7 @@
 """The rule of docs/reference/project-files.md, from a checkout to the files that a container has."""
 
 import os
+import shutil
 import sys
 
 import pytest
@@ -14,6 +15,7 @@ from swarm_api.types_pb2 import TASK_STATE_FAILED
 from tests.unit.project_folders.world import (
     BROKEN,
     DATABASE,
+    bind,
     change,
     is_unchanged,
     make_large,
@@ -551,24 +553,29 @@ def test_without_git_the_only_checkout_deletes_whatever_its_patterns_say(world, 
     assert world.files() == {"page": "v1", **written}
 
 
-@pytest.mark.parametrize(
-    ("change_of_build", "written", "stays"),
-    [
-        ({}, {}, False),
-        ({}, {"log": "line"}, False),
-        ({}, {"dist/upload": "photo"}, True),
-        ({"dist/index": None}, {}, True),
-        ({"dist/README": "about"}, {}, True),
-    ],
-)
-def test_a_file_beside_a_placeholder_goes_with_a_new_build(world, change_of_build, written, stays):
+@written_or_not
+def test_a_new_clone_in_the_same_path_keeps_a_key_next_to_a_placeholder(world, written):
+    files, patterns = {"certs/.gitkeep": "", "certs/ca.pem": "ca"}, ["certs/*", "!.gitkeep"]
+    workspace = world.checkout("workspace", {**files, "certs/prod.key": "secret"}, patterns)
+    world.up(workspace)
+    world.write(written)
+    shutil.rmtree(workspace.folder)
+    world.up(world.checkout("workspace", files, patterns))
+    assert "certs/prod.key" in world.files()
+
+
+@written_or_not
+def test_a_page_that_stays_next_to_a_placeholder_is_named_with_a_remedy_that_works(world, written):
     files = {"dist/.gitkeep": "", "dist/index": "v1", "dist/offer": "old"}
-    laptop = world.checkout("laptop", files, ["dist/*", "!.gitkeep", "!README"])
+    laptop = world.checkout("laptop", files, ["dist/*", "!.gitkeep"], "./dist:/app")
     world.up(laptop)
     world.write(written)
-    world.up(laptop.edit({"dist/offer": None, **change_of_build}))
-    assert ("dist/offer" in world.files()) == stays
-    assert not problems(world)
+    (note,) = world.up(laptop.edit({"dist/offer": None, "dist/index": "v2"})).notes
+    assert "keeps /app/offer" in note
+    assert "'x-files: checkout'" in note
+    laptop.compose({"web": {"volumes": [bind("./dist", "/app", "checkout")]}})
+    world.up(laptop)
+    assert "offer" not in world.files()
 
 
 def test_a_file_of_another_checkout_stays_next_to_a_placeholder(world):
@@ -579,8 +586,23 @@ def test_a_file_of_another_checkout_stays_next_to_a_placeholder(world):
 
 
 @needs_root
-def test_the_only_checkout_changes_the_owners_of_an_unwritten_folder(world):
-    laptop = world.checkout("laptop", {"work/old": "a"}, [], "./work:/app")
+def test_a_new_clone_in_the_same_path_keeps_the_owners_of_an_unwritten_folder(world):
+    workspace = world.checkout("workspace", {"work/old": "a"}, [], "./work:/app", user="1000")
+    for path in ("work", "work/old"):
+        os.chown(workspace.folder / path, 1000, 1000)
+    world.up(workspace)
+    shutil.rmtree(workspace.folder)
+    response = world.up(world.checkout("workspace", {"work/old": "a"}, [], "./work:/app", user="1000"))
+    assert {(world.folder() / path).stat().st_uid for path in ("", "old")} == {1000}
+    assert is_unchanged(response)
+    assert response.warnings == [
+        "The files at /app keep their owners; to change those, take the project down, and deploy it again."
+    ]
+
+
+@needs_root
+def test_the_only_checkout_changes_the_owners_of_an_unwritten_folder_that_follows_it(world):
+    laptop = world.checkout("laptop", {"work/old": "a"}, [], bind("./work", "/app", "checkout"))
     world.up(laptop)
     for path in ("work", "work/old"):
         os.chown(laptop.folder / path, 1000, 1000)
@@ -606,7 +628,9 @@ def test_a_database_that_a_container_has_changed_is_no_problem_and_needs_its_pat
     world.write(written)
     assert "/app/db" in world.up(laptop.edit({"db": f"{DATABASE}trial"})).warnings[0]
     assert not problems(world)
-    world.up(laptop, overwrite_files="*")
+    (warning,) = world.up(laptop, overwrite_files="*").warnings
+    assert "keeps its database /app/db" in warning
+    assert "--overwrite-files=PATH" in warning
     assert world.files() == {"db": DATABASE, "code": "v1", **written}
     world.up(laptop, overwrite_files="/app/db")
     assert world.files() == {"db": f"{DATABASE}trial", "code": "v1"}

@@ -191,8 +191,6 @@ class _Merger:
             return True
         if self._sent.follows_checkout:
             return False
-        if self._git_state(path) == IGNORED and self._sent.has_build_next_to(path):
-            return not self._has_evidence(path)  # `uploads/.gitkeep` has data that no checkout is to speak for
         return not self._sent.facts.has_git and self._went_with_written_folder(path)
 
     def _is_uploaded(self, path: str) -> bool:

@@ -268,7 +268,9 @@ class _Successor:
         terms = self._terms
         if terms.is_written:
             return False
-        return "" in terms.overwrite or self._sent.facts.is_sole
+        # A new clone in the same path counts as the only checkout too, and its owners are nobody's choice.
+        is_deliberate = terms.was_down or not terms.is_writable or self._sent.follows_checkout
+        return "" in terms.overwrite or (self._sent.facts.is_sole and is_deliberate)
 
     # What counts as a change
 

@@ -15,9 +15,10 @@ def names(target: str, paths: Iterable[str]) -> str:
     return listed(shown_path(target, path) for path in paths)
 
 
-def kept(target: str, paths: Iterable[str]) -> str:
+def kept(target: str, paths: Iterable[str], *, follows_checkout: bool) -> str:
     """Return the sentence for files of which the checkout says nothing."""
-    return f"The cluster keeps {names(target, paths)}, which this checkout lacks; --overwrite-files=PATH removes one."
+    text = f"The cluster keeps {names(target, paths)}, which this checkout lacks; --overwrite-files=PATH removes one."
+    return text if follows_checkout else f"{text} If the mount is a build, 'x-files: checkout' removes all such files."
 
 
 def live_databases(target: str, paths: Iterable[str]) -> str:
@@ -78,6 +79,6 @@ def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_writ
     if release.replaced_ignored and not (is_written or release.files.facts.is_sole):
         findings.warnings.append(replaced_ignored(target, release.replaced_ignored))
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
-        findings.notes.append(kept(target, lacking))
+        findings.notes.append(kept(target, lacking, follows_checkout=release.files.follows_checkout))
     if release.not_applied:
         findings.hold_back(not_applied(shown_path(target, path) for path in release.not_applied))

@@ -272,9 +272,10 @@ class _Folder:
     def _tell_of_owner(self, sent: SentFiles, target: str, terms: Terms) -> None:
         """In the only checkout, another owner is the user's doing."""
         deployed = self._draft.deployed_files(self._name)
-        if deployed is None or not self._is_sole or terms.was_down or not terms.is_written:
+        if deployed is None or not self._is_sole or terms.was_down or self._belongs_to_cluster:
             return
-        if sent.entries[""].uid != deployed.entries[""].uid and not self._belongs_to_cluster:
-            self._draft.findings.warnings.append(
-                f"The files at {target} keep their owners; to change those, run chown in a container."
-            )
+        if not terms.is_written and ("" in terms.overwrite or self._follows_checkout):
+            return
+        if sent.entries[""].uid != deployed.entries[""].uid:
+            how = "run chown in a container" if terms.is_written else "take the project down, and deploy it again"
+            self._draft.findings.warnings.append(f"The files at {target} keep their owners; to change those, {how}.")
