@@ -19,7 +19,7 @@ def is_justified(difference: Difference) -> bool:
     if difference.corrected.strip():
         return True
     shipped = recorded(LAST_RELEASE_WITH_BREAKS)
-    return all(
+    return bool(difference.lines) and all(
         Release.of(release) < Release.of(LAST_RELEASE_WITH_BREAKS) and recorded(release)[name] != shipped[name]
         for release in difference.releases
         for name in difference.lines
@@ -45,6 +45,17 @@ def test_each_listed_difference_is_one():
                 assert recorded(release)[name] not in outcomes[name].values(), (release, name)
 
 
+def test_a_difference_without_lines_names_a_test_that_exists():
+    for difference in differences():
+        if not difference.lines:
+            file, _, name = difference.test.partition("::")
+            assert f"\ndef {name}(" in (CHECKOUT / file).read_text(), difference.manual
+
+
+def test_a_break_without_lines_is_not_a_released_one():
+    assert not is_justified(Difference(["0.6.0"], "`node ls` has changed", []))
+
+
 def test_each_new_difference_names_the_wrong_result_that_it_corrects():
     unjustified = [difference.manual for difference in differences() if not is_justified(difference)]
     assert not unjustified, "keep the released behaviour, or say in `corrected` what was wrong with it"
@@ -59,6 +70,7 @@ def test_a_new_break_cannot_join_the_released_ones(release, corrected):
 
 def test_the_manual_names_each_difference_once():
     pages = [(CHECKOUT / "docs" / name).read_text() for name in ("upgrading.md", "upgrading-older.md")]
-    sections = [page.partition("\n## Incompatible changes\n")[2].partition("\n## ")[0] for page in pages]
+    headings = ("\n## Incompatible changes\n", "\n## From 0.6\n")
+    sections = [page.partition(heading)[2].partition("\n## ")[0] for page in pages for heading in headings]
     text = " ".join(" ".join(sections).split())
     assert [difference.manual for difference in differences() if text.count(difference.manual) != 1] == []

@@ -26,6 +26,7 @@ class Difference:
     lines: list[str]
     corrected: str = ""  #: the wrong result that those releases gave
     now: dict | None = None  #: the outcome, if it is that of no release
+    test: str = ""  #: FILE::NAME of the test that shows it, if no recorded line does
 
 
 def recorded(release: str) -> dict[str, Outcome]:
