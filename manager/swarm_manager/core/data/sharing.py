@@ -1,11 +1,12 @@
-"""Decides from the specs alone whether replicas share a volume that has no copy yet.
+"""Decides whether replicas share a volume that has no copy yet.
 
-Of the services that mount it, the *first users* are those that do not have to start after another one. A single first
-user gets a copy for each replica, as a replicated database needs. Several make it a shared volume, as under docker
+The service that is placed first gets a copy for each replica, as a replicated database needs, and the others use these.
+Services that wait for the same dependencies, or for none, start together. They make it a shared volume, as under docker
 compose, and its record says so for good. There only replicas that are kept apart get copies of their own.
 
-Example: `web` and `worker` mount `uploads`, so all their replicas run on one node. If `worker` depends on `web`,
-each replica of `web` has its own copy, and `worker` gets one of them.
+Example: `web` and `worker` mount `uploads`, so all their replicas run on one node. If `worker` also waits for `web` or
+for a queue, each replica of `web` has its own copy, and `worker` gets one of them. If each waits for something that the
+other does not, no spec says which is first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -28,6 +29,7 @@ from swarm_manager.core.data.copies import copies_of, is_abandoned
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.graphs import reachable
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 
 #: A slot that no task has: a pattern that matches it means all tasks of the service, not a single one.
 ANY_SLOT = 10**9
@@ -84,12 +86,25 @@ def _starts_by_itself(service: Service) -> bool:
 def first_users(view: View, volume: str) -> list[Service]:
     """Return those users of the volume that do not have to start after another one."""
     users = users_of(view, volume)
-    return [service for service in users if not _starts_after_any(view, service, users)]
+    free = [service for service in users if not _joins_any(service, users)]
+    needs = {service.id: _all_needs(view, service) for service in free}
+    return [service for service in free if not any(fewer < needs[service.id] for fewer in needs.values())]
 
 
-def begins_shared(view: View, volume: str) -> bool:
-    """Say whether a volume that gets its first copy now is a shared one. A leader of 0.6 would not know that mark."""
-    return cluster_version(view.cluster) >= Release(0, 7) and len(first_users(view, volume)) > 1
+def first_groups(view: View, volume: str) -> list[list[Service]]:
+    """Group the first users that start together. The group whose dependencies are ready first begins the volume."""
+    groups: dict[frozenset[_Need], list[Service]] = {}
+    for service in first_users(view, volume):
+        groups.setdefault(frozenset(_all_needs(view, service)), []).append(service)
+    return list(groups.values())
+
+
+def begins_shared(view: View, volume: str, task: Task) -> bool:
+    """Say whether a volume whose first copy the task makes is a shared one. A leader of 0.6 would not know the mark."""
+    groups = (group for group in first_groups(view, volume) if any(user.id == task.service_id for user in group))
+    # A service that was deployed while the task waited comes after it.
+    together = [user for user in next(groups, []) if ns(user.meta.created_at) <= ns(task.meta.created_at)]
+    return cluster_version(view.cluster) >= Release(0, 7) and len(together) > 1
 
 
 def is_declared_shared(view: View, volume: str) -> bool:
@@ -124,17 +139,11 @@ def is_kept_together(service: Service) -> bool:
     return _needs_company_of(service, service)
 
 
-def _starts_after_any(view: View, service: Service, users: list[Service]) -> bool:
-    others = [other for other in users if other.id != service.id]
+def _joins_any(service: Service, users: list[Service]) -> bool:
+    """Say whether the service needs the node of another user, as a sidecar or by an affinity."""
+    others = (other for other in users if other.id != service.id)
     partner = shared_service(service.spec.task)
-    if any(name_of(other) == partner or _needs_company_of(service, other) for other in others):
-        return True
-    # A service starts after each dependency, and so after any user that waits for no more than that dependency does.
-    for need in _all_needs(view, service):
-        met_before = _all_needs(view, view.services[need.service_id])
-        if any(_needs(view, other) <= met_before for other in others):
-            return True
-    return False
+    return any(name_of(other) == partner or _needs_company_of(service, other) for other in others)
 
 
 def _needs(view: View, service: Service) -> set[_Need]:

@@ -318,7 +318,7 @@ def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Tas
             volume.anonymous.CopyFrom(origin)  # so that it stays in its container's namespace
     if not copies_of(txn, known):
         volume.ClearField("is_shared")
-        if begins_shared(txn, mount.source):
+        if begins_shared(txn, mount.source, task):
             volume.is_shared = True
     is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)

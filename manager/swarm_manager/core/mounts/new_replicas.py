@@ -16,7 +16,7 @@ from swarm_manager.core.data.inherited_mounts import kept_for
 from swarm_manager.core.data.overlap import written_data
 from swarm_manager.core.data.sharing import (
     any_task,
-    first_users,
+    first_groups,
     is_declared_shared,
     is_kept_apart,
     is_kept_together,
@@ -28,6 +28,7 @@ from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.state.snapshot import View
 
 _NOT_COPIED = "No data are copied between replicas."
+_OWN_VOLUMES = "A database does not survive that: to give each replica its own, end the name in -{{.Task.Slot}}."
 
 
 def new_replica_warnings(view: View, service: Service, replicas_before: int) -> Iterator[str]:
@@ -44,23 +45,45 @@ def new_replica_warnings(view: View, service: Service, replicas_before: int) -> 
 
 
 def _about_new_volumes(view: View, service: Service) -> Iterator[str]:
-    """Yield a sentence for each volume of which the replicas begin separate copies, although its name is the same."""
+    """Yield a sentence for each volume that the replicas begin: whether they get one copy or separate ones."""
     name, volumes = name_of(service), new_volumes(view, service.spec.task)
-    # One volume with a single copy keeps all replicas on its node.
-    if not (volumes and _may_spread(view, service) and all(_gets_several_copies(view, one) for one in volumes)):
+    # With `x-recreate-after`, the user has said that the replicas keep the same data apart.
+    if not volumes or service.spec.recreations or not _may_spread(view, service):
         return
-    if service.spec.recreations:  # with this key, the user has said that the replicas keep the same data apart
-        return
+    literal = [volume for volume in volumes if "{{" not in volume]  # a template may give each service another name
+    splits = [[_makes_several_copies(view, one, group) for group in first_groups(view, one)] for one in literal]
+    has_company = any(len(users_of(view, volume)) > 1 for volume in literal)
     remedy = f"To share one, give the service the affinity service=={name} (deploy.placement.x-affinities)"
     if is_kept_apart(service):
         remedy = "To share one, drop what keeps the replicas on different nodes"
     for volume in volumes:
-        if ".Task.Slot" not in volume and _is_written(view, volume):
+        if ".Task.Slot" in volume or not _is_written(view, volume):
+            continue
+        if not all(map(any, splits)):  # one volume with a single copy keeps all replicas on its node
+            if has_company:
+                yield from _about_one_copy(view, service, volume)
+        elif all(map(all, splits)):
             yield (
                 f"The replicas of {name} get a separate volume {volume} on each node, and do not see each other's "
                 f"files, which suits a replicated database. {remedy}; first scale to 1, and delete the other copies "
                 f"with 'swarm-cli volume rm --node NODE {volume}'."
             )
+        else:
+            yield (
+                f"The replicas of {name} get a separate volume {volume} on each node if they can start first, and "
+                "share one if another service on their volumes does. To settle that, let one depend on the other."
+            )
+
+
+def _about_one_copy(view: View, service: Service, volume: str) -> Iterator[str]:
+    """Yield a sentence if the replicas write one copy although the spec does not ask for that."""
+    if is_kept_apart(service) or is_kept_together(service) or is_declared_shared(view, volume):
+        return
+    if volume in written_data(service.spec.task):
+        yield (
+            f"The replicas of {name_of(service)} run on one node, because they share a volume, and write the same "
+            f"files in {volume}. {_OWN_VOLUMES}"
+        )
 
 
 def _may_spread(view: View, service: Service) -> bool:
@@ -71,10 +94,9 @@ def _may_spread(view: View, service: Service) -> bool:
     return len(_open_nodes(view, service).intersection(*places)) > 1
 
 
-def _gets_several_copies(view: View, volume: str) -> bool:
-    first = first_users(view, volume)
-    is_of_one_service = len(first) == 1 and not is_declared_shared(view, volume)
-    return any(_may_spread(view, user) for user in first if is_of_one_service or is_kept_apart(user))
+def _makes_several_copies(view: View, volume: str, group: list[Service]) -> bool:
+    is_of_one_service = len(group) == 1 and not is_declared_shared(view, volume)
+    return any(_may_spread(view, user) for user in group if is_of_one_service or is_kept_apart(user))
 
 
 def _is_written(view: View, volume: str) -> bool:
@@ -85,6 +107,8 @@ def _about_volume(view: View, service: Service, mount: Mount, replicas_before: i
     name, spec = name_of(service), service.spec
     volumes = [volume for volume in records_of(view, mount) if any(map(holds_data, volume.data))]
     slots = {slot for volume in volumes for slot in slots_with_data(view, name, volume)}
+    if not (slots or replicas_before) and len(needed_copies(view, any_task(service), mount)) == 1:
+        yield from _about_one_copy(view, service, mount.source)
     if not slots or spec.replicated.replicas <= len(slots):
         return
     further = Task(service_id=service.id, service_annotations=spec.annotations, spec=spec.task)

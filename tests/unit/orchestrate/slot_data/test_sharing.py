@@ -11,6 +11,7 @@ from swarm_api.types_pb2 import Mount
 from swarm_manager.core import planner
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import SECOND_NS
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -20,7 +21,7 @@ def user(replicas=1, *, after=(), volumes=("store",), read_only=False, placement
     for volume in volumes:
         spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=volume, target=f"/{volume}", read_only=read_only)
     for name in after:
-        spec.depends_on.add(service=name)
+        spec.depends_on.add(service=name, condition="CONDITION_HEALTHY")
     spec.MergeFrom(ServiceSpec(task={"placement": placement}, **fields))
     return spec
 
@@ -35,23 +36,29 @@ def affinity(service, **fields):
     return {"affinities": [{"kind": "service", "pattern": service, **fields}]}
 
 
+ONE_COPY = "write the same files"
+SEPARATE = "do not see each other's files"
+UNSETTLED = "if they can start first"
+
+
 class Shape(NamedTuple):
-    """Services by name, the number of nodes that `web` gets, and whether its first deploy says so."""
+    """Services by name, the number of nodes that `web` gets, and what its first deploy says."""
 
     services: dict[str, ServiceSpec]
     copies: int
-    is_warned: bool = False
+    warning: str = ""
 
 
 def shared(**services):
-    return Shape(services, copies=1)
+    return Shape(services, copies=1, warning=ONE_COPY)
 
 
 def separate(**services):
-    return Shape(services, copies=3, is_warned=True)
+    return Shape(services, copies=3, warning=SEPARATE)
 
 
 PLAIN = user(volumes=())
+SLOW = service_spec("", image="slow")
 ONE_PER_NODE = {"max_replicas": 1}
 HOST_PORT = {"ports": [{"target_port": 80, "published_port": 80, "publish_mode": "PUBLISH_MODE_HOST"}]}
 RECREATED = [{"path": "/store", "after": {"seconds": 1800}}]
@@ -67,9 +74,12 @@ SHAPES = {
     "after the writer": shared(web=user(3, after=["writer"]), writer=user()),
     "after a writer on one node": shared(web=user(3, after=["db"]), db=user(2, placement=affinity("db"))),
     "both after a third": shared(web=user(3, after=["db"]), writer=user(after=["db"]), db=PLAIN),
-    "after different ones": shared(web=user(3, after=["db"]), writer=user(after=["mq"]), db=PLAIN, mq=PLAIN),
-    "together by an affinity": shared(web=user(3, placement=affinity("web"))),
-    "on the only node that it may have": shared(web=user(3, placement={"constraints": ["node.hostname==b"]})),
+    "after more than the writer": shared(
+        web=user(3, after=["db", "mq"]), writer=user(after=["db"]), db=PLAIN, mq=PLAIN
+    ),
+    "reading what one writes": Shape({"web": user(3, read_only=True), "writer": user()}, copies=1),
+    "together by an affinity": Shape({"web": user(3, placement=affinity("web"))}, copies=1),
+    "on the only node that it may have": Shape({"web": user(3, placement={"constraints": ["node.hostname==b"]})}, 1),
     "alone": separate(web=user(3)),
     "before the writer": separate(web=user(3), writer=user(after=["web"])),
     "both after a third, but before the writer": separate(
@@ -77,6 +87,12 @@ SHAPES = {
     ),
     "before a writer that waits for a third": separate(web=user(3), backup=user(after=["db"]), db=PLAIN),
     "before a writer that wants its node": separate(web=user(3), backup=user(placement=affinity("web"))),
+    "after a third, with a writer that wants its node": separate(
+        web=user(3, after=["db"]), backup=user(placement=affinity("web")), db=PLAIN
+    ),
+    "after less than the writer": separate(
+        web=user(3, after=["db"]), backup=user(after=["db", "mq"]), db=PLAIN, mq=PLAIN
+    ),
     "with a schedule": separate(
         web=user(3), backup=user(replicated_job={"max_concurrent": 1}, schedule={"expression": "0 3 * * *"})
     ),
@@ -169,7 +185,8 @@ def check(shape, seed, deployed=Deployed):
     cluster = deployed(shape.services, seed)
     assert not cluster.snapshot.unassigned
     assert cluster.copies() == shape.copies
-    assert bool(cluster.warnings) == shape.is_warned
+    assert bool(cluster.warnings) == bool(shape.warning)
+    assert all(shape.warning in warning for warning in cluster.warnings)
     for name, spec in shape.services.items():
         if spec.task.container.mounts and not spec.HasField("global"):
             assert set(cluster.nodes_of(name)) <= set(cluster.nodes_of("web"))
@@ -206,6 +223,63 @@ def test_a_shape_has_its_outcome_also_if_only_a_part_of_the_plan_is_committed(sh
 def test_services_are_placed_in_an_order_that_no_id_decides(deployed):
     deploys = (deployed({"web": PLAIN, "db": PLAIN, "mq": PLAIN}, seed) for seed in range(5))
     assert len({tuple(cluster.nodes_of(name)[0] for name in ("web", "db", "mq")) for cluster in deploys}) == 1
+
+
+class WithSlowImage(Deployed):
+    """Tasks of `SLOW` come up only when all else has settled."""
+
+    def begin(self):
+        for worker in self.workers.values():
+            worker.stuck.add("slow")
+        self.run(10)
+
+    def finish(self):
+        for worker in self.workers.values():
+            worker.stuck.clear()
+        self.run(10)
+
+
+@pytest.mark.parametrize("read_only", [True, False])
+@pytest.mark.parametrize("needs", [["s3"], ["etcd", "s3"]])
+def test_replicas_keep_separate_copies_beside_a_backup_that_waits_longer(needs, read_only):
+    backup = user(after=needs, read_only=read_only)
+    cluster = WithSlowImage({"web": user(3, after=["etcd"]), "backup": backup, "etcd": PLAIN, "s3": SLOW})
+    cluster.finish()
+    assert cluster.copies() == 3
+
+
+def test_replicas_share_the_copy_of_a_service_whose_dependency_is_ready_sooner():
+    cluster = WithSlowImage({"web": user(3, after=["db"]), "worker": user(after=["mq"]), "db": SLOW, "mq": PLAIN})
+    cluster.finish()
+    assert cluster.copies() == 1
+
+
+def test_a_deploy_says_if_the_file_does_not_settle_which_service_is_first():
+    cluster = Deployed({"web": user(3, after=["db"]), "worker": user(after=["mq"]), "db": PLAIN, "mq": PLAIN})
+    (warning,) = cluster.warnings
+    assert UNSETTLED in warning
+
+
+def test_volumes_named_after_their_services_are_not_said_to_be_shared():
+    cluster = Deployed({"web": user(3, volumes=["{{.Service.Name}}"]), "writer": user(volumes=["{{.Service.Name}}"])})
+    (warning,) = cluster.warnings
+    assert SEPARATE in warning
+
+
+def test_a_service_that_is_deployed_while_the_replicas_wait_changes_nothing():
+    cluster = WithSlowImage({"web": user(3, after=["db"]), "db": SLOW})
+    cluster.now_ns += 2 * SECOND_NS
+    cluster.deploy({"backup": user(after=["db"])})
+    cluster.finish()
+    assert cluster.copies() == 3
+
+
+def test_a_deploy_says_that_replicas_write_the_copy_of_an_earlier_service():
+    cluster = Deployed({"web": user(0), "writer": user()})
+    service = copy_of(cluster.service("web"))
+    service.spec.replicated.replicas = 3
+    (warning,) = new_replica_warnings(cluster.snapshot, service, 0)
+    assert ONE_COPY in warning
 
 
 @pytest.mark.parametrize("name", ["web", "writer"])
