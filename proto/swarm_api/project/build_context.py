@@ -124,7 +124,7 @@ def _entry(path: Path, name: str, found: os.stat_result, count: Callable[[bytes]
     entry.linkname = os.readlink(path) if entry.issym() else ""  # noqa: PTH115 - Path would normalize it
     left = entry.size = found.st_size if entry.isreg() else 0
     count(ascii((name, entry.mode, entry.linkname, entry.size)).encode())
-    yield entry.tobuf(tarfile.GNU_FORMAT)  # on nodes of 0.6, BuildKit looks for an archive in the first kilobyte only
+    yield entry.tobuf(tarfile.GNU_FORMAT)  # BuildKit looks for an archive in the first kilobyte only
     if left:
         with path.open("rb") as file:
             while left:

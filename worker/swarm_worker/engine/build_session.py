@@ -18,7 +18,7 @@ from swarm_api.buildkit_pb2 import Credentials, Data, FilePacket, Health, Questi
 from swarm_api.builds_pb2 import AgentRequest, BuildStart
 from swarm_api.images.image_names import registry_host
 
-from swarm_worker.engine.build_files import BuildFiles
+from swarm_worker.engine.build_files import BuildFiles, BuildUpload
 from swarm_worker.engine.http import EngineHttp
 
 AskAgent = Callable[[AgentRequest], Awaitable[bytes]]
@@ -31,12 +31,14 @@ _DEFAULT_AGENT = "default"
 
 @contextlib.asynccontextmanager
 async def build_session(
-    engine: EngineHttp, run_dir: Path, start: BuildStart, ask: AskAgent, files: BuildFiles | None = None
+    engine: EngineHttp, run_dir: Path, start: BuildStart, ask: AskAgent, files: BuildUpload | BuildFiles | None = None
 ) -> AsyncIterator[str]:
     """Answer BuildKit's questions about a build meanwhile; gives the session's id."""
     session_id, answers = secrets.token_hex(16), _Answers(start, ask)
     headers = [f"X-Docker-Expose-Session-Uuid: {session_id}"]
-    if files:
+    if isinstance(files, BuildUpload):
+        answers.methods["/moby.upload.v1.Upload/Pull"] = grpc.stream_stream_rpc_method_handler(files.send)
+    elif files:
         sender = grpc.stream_stream_rpc_method_handler(files.send, FilePacket.FromString)
         answers.methods["/moby.filesync.v1.FileSync/DiffCopy"] = sender
         # Builds with the same key share the files whose size and time are the same.

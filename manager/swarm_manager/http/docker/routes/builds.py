@@ -95,7 +95,7 @@ async def _require_naming(call: Call) -> None:
 
 
 async def _recognizable(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Put a plain entry before an archive that begins with a PAX header, which nodes of 0.6 take for a Dockerfile."""
+    """Put a plain entry before an archive that begins with a PAX header, which BuildKit takes for a Dockerfile."""
     head = b""
     async for chunk in chunks:
         head += chunk
