@@ -11,6 +11,7 @@ import click
 
 from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
+from swarm_cli.session import current
 
 
 @click.command()
@@ -40,12 +41,13 @@ def simulate(output: str) -> None:
 
     from swarm_cli.local.simulation import ORDERS, simulation
 
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    is_json = "json" in (output, current().format)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # a script's background job ignores the first
         signal.signal(number, signal.default_int_handler)
     with contextlib.suppress(KeyboardInterrupt), simulation() as cluster:
         for variable in filter(os.environ.get, (CONTEXT_VARIABLE, MANAGERS_VARIABLE)):
             warn(f"{variable} is set, and outranks the token; unset it, or commands will go to another cluster.")
-        if output == "json":
+        if is_json:
             echo(json.dumps({"token": cluster.token, "managers": cluster.managers, "web": cluster.login_link}))
         else:
             echo(f"{SIMULATED_NOTICE} In another terminal:\n\nexport SWARM_TOKEN={cluster.token}\n")
@@ -57,7 +59,7 @@ def simulate(output: str) -> None:
                 answer = {"node": cluster.obey(order)}
             except (CliError, ClientError) as error:
                 answer = {"error": str(error)}
-            echo(json.dumps(answer) if output == "json" else answer.get("error") or f"Done: {answer['node']}")
+            echo(json.dumps(answer) if is_json else answer.get("error") or f"Done: {answer['node']}")
             sys.stdout.flush()
 
 

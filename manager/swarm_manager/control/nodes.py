@@ -64,6 +64,8 @@ class NodeRpcs(ServicerBase):
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> UpdateNodeResponse:
             node = find(snapshot, NODE, request.id)
             refuse_stale(self._store, node, request.version.index, f"Node {shown_name(node)}")
+            if node.description.simulated and request.spec.role != node.spec.role:
+                raise RefusedError(f"Node {shown_name(node)} is simulated, and keeps its role; use a real cluster.")
             if node.spec.role == NodeRole.NODE_ROLE_MANAGER and request.spec.role == NodeRole.NODE_ROLE_WORKER:
                 refuse_losing_quorum(snapshot, self._store.raft, node.id, "demoted")
             changed = updated_node(node, request)

@@ -75,6 +75,7 @@ def test_a_deploy_names_no_url_and_no_port(cluster):
         "cp rnn_redis.1:/etc/hosts -",
         "stats --no-stream",
         "image ls",
+        "ca rotate",
         "network trace rnn_front rnn_worker:3000",
         f"build -f {COMPOSE}",
     ],
@@ -83,6 +84,11 @@ def test_what_needs_an_engine_is_refused(cluster, line):
     done = cluster.cli(*line.split(), check=False)
     assert done.returncode == 1, done
     assert REFUSAL in done.stderr
+
+
+@pytest.mark.parametrize("line", ["node promote n4", "node demote n3"])
+def test_a_node_keeps_its_role(cluster, line):
+    assert "is simulated, and keeps its role" in cluster.cli(*line.split(), check=False).stderr
 
 
 def test_jobs_and_awaited_services_complete(cluster, tmp_path):
