@@ -215,6 +215,20 @@ def test_nodes_that_were_pruned_come_back_with_their_data(user):
     await_the_example(user.host, "127.0.0.1:8080")
 
 
+def test_stopped_nodes_come_back_after_their_network_was_removed_and_its_subnet_given_away(user):
+    user.run("docker stop -t 0 $(docker ps -q --filter label=raftswarm.local) && docker network rm raftswarm-local")
+    user.run("docker network create usurper")
+    assert "'docker network rm usurper'" in user.run(UP, code=1).stderr
+    user.run(f"docker network rm usurper && {UP}")
+    await_the_example(user.host, "127.0.0.1:8080")
+
+
+def test_status_opens_ports_that_were_stopped_also_with_a_token(user):
+    user.run("docker stop -t 0 $(docker ps -q --filter label=raftswarm.local=forwarder)")
+    user.run("SWARM_TOKEN=$(swarm-cli token create) swarm-cli status; true")
+    await_the_example(user.host, "127.0.0.1:8080")
+
+
 def test_the_tutorial(user):
     user.run("cd rnn && swarm-cli down")
     user.run("docker tag busybox:local busybox && docker save -o busybox.tar busybox:latest && docker rmi busybox")

@@ -10,7 +10,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.routes_pb2 import ListRoutesResponse
 
 from swarm_cli.actions.show_ports import show_published_ports
-from swarm_cli.local_cluster import CONTEXT as LOCAL_CONTEXT
+from swarm_cli.local_cluster import is_local_cluster
 from swarm_cli.render.output import echo, note
 from swarm_cli.render.runs import next_run
 from swarm_cli.session import Session
@@ -31,7 +31,7 @@ def show_urls(session: Session, stack: str, *, awaits_probes: bool = False) -> N
 
             warn_of_proxies(answer.proxies)
             print_urls(routes)
-            if session.client.context_name == LOCAL_CONTEXT:
+            if is_local_cluster(session.client):
                 _note_names_that_lead_elsewhere(host for route in routes for host in route.route.hosts)
 
 

@@ -12,6 +12,7 @@ from swarm_cli.errors import EXIT_NO_MANAGER, EXIT_PROBLEMS, EXIT_WARNINGS
 from swarm_cli.flags.common import format_option
 from swarm_cli.local.daemon import local_node_id
 from swarm_cli.local.own_manager import own_manager_problem
+from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.status import Status, print_status
@@ -35,6 +36,7 @@ def status() -> None:
     except ClientError:
         _tell_own_problem()
         raise
+    local_ports(current().client)  # those of a local cluster may have been stopped
     code = _exit_code(overview)
     stopped = {problem.node_id for problem in overview.problems.problems if problem.kind == "manager_stopped"}
     is_untold = local_node_id(current()) not in stopped and current().client.connection.lacks_own_manager()

@@ -11,6 +11,7 @@ from swarm_api.client.errors import NoManagerError
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.object_names import USER
+from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.units import minute
 from swarm_cli.session import current
@@ -43,6 +44,7 @@ def web(no_open: bool, user: str, url: str | None) -> None:
 
     if url is not None and origin_of(url) is None:
         raise InputError(f"--url must be https://HOST or https://HOST:PORT, not {url!r}.")
+    local_ports(current().client)  # those of a local cluster may have been stopped
     link = _new_link(user)
     page = find_web_page(link, _api_addresses(), url)
     login_url = f"{page.url}/login#{link.secret}"

@@ -13,10 +13,21 @@ if TYPE_CHECKING:
 CONTEXT = "local-cluster"
 
 
+def is_local_cluster(client: "Client") -> bool:
+    """Say whether the client talks to the local cluster, by its context, by another user's or by a token."""
+    address = client.connection.endpoints[0].address
+    if not address.startswith("127.0.0.1:"):
+        return False
+    from swarm_cli.local_cluster.own_context import record  # commands for other clusters import none of this
+
+    known = record()
+    return known is not None and address in known.managers
+
+
 def local_ports(client: "Client") -> dict[int, int] | None:
     """Publish the ports of the local cluster, and return the local port of each; None for another cluster."""
-    if client.context_name != CONTEXT:
+    if not is_local_cluster(client):
         return None
-    from swarm_cli.local_cluster.ports import publish_or_warn  # commands for other clusters import none of this
+    from swarm_cli.local_cluster.ports import publish_or_warn
 
-    return publish_or_warn(client)
+    return publish_or_warn()

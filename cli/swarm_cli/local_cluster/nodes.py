@@ -35,6 +35,7 @@ from swarm_cli.render.output import warn
 _Result = TypeVar("_Result")
 DOCKERFILE = Path(__file__).with_name("Dockerfile")
 _MTU = "com.docker.network.driver.mtu"
+_SUBNETS = "{{range .IPAM.Config}}{{.Subnet}} {{end}}"
 _IS_MEMBER = f"[ -e {STATE_DIR}/node/node.json ]"
 _AWAIT_DAEMON = "timeout 300 sh -c 'until [ -S /run/raftswarm/node.sock ]; do sleep 0.1; done'"
 _NEW_CONTEXT = """export XDG_CONFIG_HOME=$(mktemp -d -p /run); trap 'rm -r $XDG_CONFIG_HOME' EXIT
@@ -84,17 +85,30 @@ def provide_network(engine: Engine) -> Addresses:
     for name in missing:
         engine.run("volume", "create", f"--label={LABEL}=data", f"--label={LABEL}.subnet={addresses.subnet}", name)
     if not engine.listed("network", ".ID", kind="nodes"):
+        _refuse_taken_subnet(engine, addresses.subnet)
         flags = [f"--subnet={addresses.network}", f"--ip-range={addresses.for_forwarders}"]
         flags += [f"--gateway={addresses.network[1]}", f"--label={LABEL}=nodes", f"--opt={_MTU}={_mtu(engine)}"]
         engine.run("network", "create", *flags, NETWORK)
     return addresses
 
 
+def _refuse_taken_subnet(engine: Engine, subnet: IPv4Network) -> None:
+    """Raise CliError if Docker has given the subnet away, as it may after `docker system prune`."""
+    networks = engine.run("network", "ls", "--quiet").split()
+    for line in engine.run("network", "inspect", f"--format={{{{.Name}}}} {_SUBNETS}", *networks).splitlines():
+        name, *subnets = line.split()
+        if any(subnet.overlaps(IPv4Network(other, strict=False)) for other in subnets if ":" not in other):
+            raise CliError(
+                f"Docker has given the nodes' addresses ({subnet}) to the network {name}; remove it with "
+                f"'docker network rm {name}', or delete the cluster with 'swarm-cli cluster local down'."
+            )
+
+
 def _free_subnet(engine: Engine) -> IPv4Network:
     """Let Docker choose: it knows its pools and the routes. Fixed addresses then need a subnet that we name."""
     left = [network for (network,) in engine.listed("network", ".ID", kind="probe")]
     probe = left[0] if left else engine.run("network", "create", f"--label={LABEL}=probe", f"{NETWORK}-probe")
-    subnets = engine.run("network", "inspect", "--format={{range .IPAM.Config}}{{.Subnet}} {{end}}", probe).split()
+    subnets = engine.run("network", "inspect", f"--format={_SUBNETS}", probe).split()
     engine.run("network", "rm", probe)
     return IPv4Network(next(subnet for subnet in subnets if ":" not in subnet))
 
@@ -148,12 +162,10 @@ class Nodes:
     def _start(self, node: str, state: str | None) -> bool:
         """Return whether it is a member."""
         name = container_of(node)
-        if state == "created":  # an interrupted run has not found out whether its port is free
-            self._engine.run("rm", "--force", name)
-        if state in (None, "created"):
+        if state != "running":
+            if state:  # its port or its network may be gone, and its data are in volumes
+                self._engine.run("rm", "--force", name)
             self._create(node)
-        else:
-            self._engine.run("start", name)
         try:
             return bool(self.shell(f"{_AWAIT_DAEMON} && if {_IS_MEMBER}; then echo member; fi", node))
         except DockerError as error:

@@ -20,7 +20,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_cli.errors import CliError
-from swarm_cli.local_cluster import nodes, own_context
+from swarm_cli.local_cluster import CONTEXT, nodes, own_context
 from swarm_cli.local_cluster.engine import Engine
 from swarm_cli.local_cluster.plan import LABEL, LOOPBACK, NETWORK, forwarder_settings, is_forwardable, local_ports_for
 from swarm_cli.render.output import warn
@@ -35,13 +35,13 @@ _AWAIT_PORT = (
 _warn_once = cache(warn)  # a command may publish several times
 
 
-def publish_or_warn(client: Client) -> dict[int, int] | None:
-    """`publish` for the context of the local cluster; None if a user has given its name to another one."""
+def publish_or_warn() -> dict[int, int]:
+    """`publish` with the cluster's own context, because the user of the command may not see all services."""
     record = own_context.record()
-    if record is None:
-        return None
+    assert record is not None
     try:
-        return publish(Engine(record.engine), client)
+        with Client.connect(own_context.context().managers, context=CONTEXT) as client:
+            return publish(Engine(record.engine), client)
     except (CliError, ClientError) as error:  # the command itself has done its work
         _warn_once(f"The ports may not answer on this computer. {error} 'swarm-cli cluster local up' tries again.")
         return {}

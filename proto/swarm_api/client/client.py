@@ -312,11 +312,6 @@ class Client:
     ) -> None:
         self.close()
 
-    @property
-    def context_name(self) -> str | None:
-        """The name of the context that the certificate is from, if it is from one."""
-        return self._access.context.name if self._access.context else None
-
     def close(self) -> None:
         """Close the connection; the next request opens it again."""
         self.connection.close()

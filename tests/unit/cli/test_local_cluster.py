@@ -67,7 +67,7 @@ def test_another_port_resembles_the_taken_one_and_is_not_wanted_itself():
     assert plan.local_ports_for(8080, {8080, 28081})[:3] == [8080, 28080, 28082]
 
 
-def test_only_tcp_without_an_address_is_passed_on_and_the_rest_is_named():
+def test_only_tcp_that_a_forwarder_can_reach_is_passed_on_and_the_rest_is_named():
     ports = [
         PortConfig(published_port=53),
         PortConfig(published_port=53, protocol=UDP),
