@@ -55,17 +55,19 @@ class Watch:
         self._retries = StreamRetries(connection, timeout_s if patience_s is None else patience_s)
         self._call: grpc.CallIterator[WatchMessage] | None = None
         self._is_closed = False
-        self._changes = self._read_changes()
+        self._stepped: Iterator[Change] | None = None  # what `next` reads from
         self.version = resume_from
 
     def __iter__(self) -> Iterator[Change]:
-        return self
+        # A loop has a stream of its own, which ends with the loop, unless it continues where `next` was.
+        return self._stepped or self._read_changes()
 
     def __next__(self) -> Change:
+        self._stepped = iter(self)
         try:
-            return next(self._changes)
+            return next(self._stepped)
         except BaseException:
-            self._changes = self._read_changes()  # an error ends a generator, but the watch goes on from its version
+            self._stepped = None  # an error ends a generator, but the watch goes on from its version
             raise
 
     def _read_changes(self) -> Iterator[Change]:

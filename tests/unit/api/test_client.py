@@ -249,6 +249,14 @@ def test_next_and_a_loop_share_the_changes_of_a_watch(client):
     assert next(watch, "ended") == "ended"
 
 
+def test_a_second_loop_begins_at_the_version_of_the_watch(client):
+    made = [client.configs.create(named(ConfigSpec(data=b"x"), name)).meta.version.index for name in "abc"]
+    watch = client.watch(["config"], resume_from=made[0] - 1)
+    assert next(iter(watch)).version == made[0]
+    watch.version = made[1]
+    assert next(iter(watch)).version == made[2]
+
+
 def test_a_watch_goes_on_after_an_error(client, cluster):
     made = client.configs.create(named(ConfigSpec(data=b"x"), "one")).meta.version.index
     cluster.fails_next = [StatusError(grpc.StatusCode.OUT_OF_RANGE, "Not remembered here.")]
