@@ -11,7 +11,6 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import UnknownServiceError, can_stop, in_stack
 
-from swarm_cli.actions.show_ports import show_published_ports
 from swarm_cli.actions.show_stacks import show_stacks, stack_services
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks, warn_of_blocked
 from swarm_cli.errors import CliError
@@ -42,6 +41,8 @@ def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_s
     tasks = current().client.tasks.list(service_ids=[one.id for one in chosen])
     show_tasks(current(), tasks, with_history=show_all, services_of=stack if only_services else "", **options)
     if sys.stdout.isatty() and current().format == "table" and not (current().quiet or only_services):
+        from swarm_cli.actions.show_ports import show_published_ports  # a script's listing starts without it
+
         show_published_ports(current(), chosen)
     warn_of_blocked(current(), chosen)
 
