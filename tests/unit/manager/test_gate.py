@@ -69,6 +69,7 @@ class Servicer:
     def __init__(self) -> None:
         self.callers: list[Caller] = []
         self.taken = 0
+        self.answered = asyncio.Event()
         self.half_closed = asyncio.Event()
         self.cancelled = asyncio.Event()
         self.resume = asyncio.Event()
@@ -97,6 +98,7 @@ class Servicer:
                 if request.session_id == "lead no more":
                     raise NotLeaderError("This manager does not lead any more.")
                 yield request
+                self.answered.set()
             self.half_closed.set()
             yield HeartbeatRequest(session_id="bye")
         except asyncio.CancelledError:
@@ -282,8 +284,9 @@ async def test_a_client_that_cancels_cancels_at_the_leader(client: grpc.aio.Chan
     call = client.stream_stream(EXCHANGE.path)()
     await call.write(message("one"))
     await call.read()
+    await servicer.answered.wait()  # a generator that is still at its `yield` is closed, and sees no cancellation
     call.cancel()
-    await servicer.cancelled.wait()
+    await asyncio.wait_for(servicer.cancelled.wait(), 60)
     assert not servicer.half_closed.is_set()
 
 
