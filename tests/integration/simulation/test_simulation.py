@@ -86,7 +86,7 @@ def test_what_needs_an_engine_is_refused(cluster, line):
     assert REFUSAL in done.stderr
 
 
-@pytest.mark.parametrize("line", ["node promote n4", "node demote n3"])
+@pytest.mark.parametrize("line", ["node promote n4", "node demote --yes n3"])
 def test_a_node_keeps_its_role(cluster, line):
     assert "is simulated, and keeps its role" in cluster.cli(*line.split(), check=False).stderr
 
