@@ -16,10 +16,10 @@ def addresses_to_pass_on(session: Session, advertised: Iterable[str]) -> tuple[s
     own = [] if endpoints[0].is_local else [endpoint.address for endpoint in endpoints]
     are_overridden = bool(session.managers or os.environ.get(MANAGERS_VARIABLE))
     # The end of an ssh tunnel leads nowhere on other machines, so it comes last.
-    first = [address for address in own if not (are_overridden and _is_loopback(address))]
+    first = [address for address in own if not (are_overridden and is_loopback(split_address(address)[0]))]
     return tuple(dict.fromkeys([*first, *advertised, *own]))
 
 
-def _is_loopback(address: str) -> bool:
-    host, _ = split_address(address)
+def is_loopback(host: str) -> bool:
+    """Say whether a host name or an IP address means this computer alone."""
     return ip_address(host).is_loopback if is_ip(host) else host == "localhost"

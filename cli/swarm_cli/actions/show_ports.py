@@ -5,13 +5,14 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple, Self
 
-from swarm_api.addresses import is_ip, split_address
+from swarm_api.addresses import split_address
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import PortAddress
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig
 
+from swarm_cli.actions._manager_addresses import is_loopback
 from swarm_cli.local_cluster import local_ports
 from swarm_cli.local_cluster.plan import is_forwardable
 from swarm_cli.render.output import echo, note
@@ -32,7 +33,7 @@ class Entrance(NamedTuple):
     def at(cls, address: str, node_id: str, local_ports: Mapping[int, int] | None = None) -> Self:
         """Return the entrance of a client that dials this address of a manager."""
         host = "" if address.startswith("unix:") else split_address(address)[0]
-        return cls(node_id, "" if _is_loopback(host) else host, local_ports)
+        return cls(node_id, "" if is_loopback(host) else host, local_ports)
 
 
 def address_for_user(found: PortAddress, entrance: Entrance) -> tuple[str, int]:
@@ -86,14 +87,10 @@ def _place(found: PortAddress) -> str:
     nodes = "the nodes" if _is_on_every_node(port) else "nodes with a task"
     if port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
         nodes = found.node or nodes  # a manager of 0.6 names none
-    if _is_loopback(port.host_ip):
+    if is_loopback(port.host_ip):
         return f" (only for programs on {nodes})"
     return "" if _is_on_every_node(port) else f" (on {nodes})"
 
 
 def _is_on_every_node(port: PortConfig) -> bool:
     return port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS and port.local != PortConfig.LOCAL_ONLY
-
-
-def _is_loopback(host: str) -> bool:
-    return ip_address(host).is_loopback if is_ip(host) else host == "localhost"
