@@ -70,18 +70,28 @@ def _checking(handler: Callable[[Any], Any], rule: Rule, store: Store) -> Callab
     if not may_have_new_feature(rule.request_type.DESCRIPTOR):
         return handler
 
-    def checked(request: Message) -> Message:
-        cluster = releases.cluster_version(store.snapshot.cluster)
-        if feature := new_feature(request, cluster):
-            raise RefusedError(feature_refusal(feature, cluster))
-        return request
+    async def checked(request: Any) -> Any:
+        if rule.request_streams:
+            return (await _understood(one, store) async for one in request)
+        return await _understood(request, store)
 
-    def call(request: Any) -> Any:
-        return handler((checked(one) async for one in request) if rule.request_streams else checked(request))
+    async def answer(request: Any) -> Any:
+        return await handler(await checked(request))
 
     async def stream(request: Any) -> AsyncIterator[Message]:
-        async with aclosing(call(request)) as messages:
+        async with aclosing(handler(await checked(request))) as messages:
             async for message in messages:
                 yield message
 
-    return stream if inspect.isasyncgenfunction(handler) else call
+    return stream if inspect.isasyncgenfunction(handler) else answer
+
+
+async def _understood(request: Message, store: Store) -> Message:
+    """Return the request, or raise RefusedError if the cluster's version lacks what it asks for."""
+    if not new_feature(request, releases.cluster_version(store.snapshot.cluster)):
+        return request
+    latest = await store.catch_up()  # root's sockets are open while a manager that has just started knows nothing
+    cluster = releases.cluster_version(latest.cluster)
+    if feature := new_feature(request, cluster):
+        raise RefusedError(feature_refusal(feature, cluster))
+    return request
