@@ -15,6 +15,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.certificate_orderer import CertificateOrderer
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
+from testbed.haproxy import debian_program
 from tests.integration.certificates.pebble import EAB_KEY, EAB_KID, LOOPBACK, Pebble, serve, until
 from tests.unit.manager.routed_store import HOST, RoutedStore
 
@@ -89,7 +90,14 @@ def _as_root_without_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
+def pebble_program(request: pytest.FixtureRequest) -> str:
+    """Return the installed Pebble, or that of the release of Debian which a test gives as the parameter."""
+    release = getattr(request, "param", None)
+    return str(debian_program("pebble", release)) if release else "pebble"
+
+
+@pytest.fixture
+async def site(tmp_path: Path, pebble_program: str) -> AsyncIterator[Site]:
     if not shutil.which("pebble"):
         pytest.skip("pebble is not installed: run scripts/setup")
     async with contextlib.AsyncExitStack() as stack:
@@ -98,7 +106,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         port = cluster.spec.routing.http_port = await serve(stack, site.answer)
         await serve(stack, site.answer, ELSEWHERE, port)
         site.put(cluster)
-        await site.pebble.start(port)
+        await site.pebble.start(pebble_program, port)
         stack.push_async_callback(site.stop)
         await site.elect()
         await site.name_ca()

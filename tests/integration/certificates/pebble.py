@@ -60,7 +60,7 @@ class Pebble:
         self.faults: dict[str, Fault] = {}  # by that part; each strikes once, before Pebble gets the request
         self.rewrites: dict[str, Callable[[web.Response], web.Response]] = {}  # by that part; of each good answer
 
-    async def start(self, http_port: int) -> None:
+    async def start(self, program: str, http_port: int) -> None:
         key, pem = issue(self._root, LOOPBACK, time.time()), self._folder / "tls.pem"
         pem.write_bytes(key.chain_pem + key.key_pem)
         settings = {
@@ -74,7 +74,7 @@ class Pebble:
         (self._folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
         dns, unused = f"{LOOPBACK}:{free_port()}", ["-http01=", "-https01=", "-tlsalpn01=", "-defaultIPv6="]
         self._spawn("pebble-challtestsrv", *unused, f"-dns01={dns}", f"-management={LOOPBACK}:{self.dns_control_port}")
-        self._spawn("pebble", "-config", "pebble.json", "-dnsserver", dns)
+        self._spawn(program, "-config", "pebble.json", "-dnsserver", dns)
         await until(lambda: _listens(self._port) and _listens(self.dns_control_port))
         connector = aiohttp.TCPConnector(ssl=ssl.create_default_context(cadata=self.root_pem))
         self._client = await self._stack.enter_async_context(aiohttp.ClientSession(connector=connector))
@@ -83,10 +83,6 @@ class Pebble:
 
     def payloads(self, step: str) -> list[dict]:
         return [payload for name, payload in self.granted if name == step]
-
-    async def has_ari(self) -> bool:
-        async with self._client.get(self.directory) as answer:
-            return "renewalInfo" in await answer.json()
 
     def _spawn(self, *command: str) -> None:
         settings = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "20", "PEBBLE_AUTHZREUSE": "0"}

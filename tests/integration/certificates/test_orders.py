@@ -159,9 +159,8 @@ async def test_the_account_stays_until_acme_is_turned_off(site: Site) -> None:
 
 
 @pytest.mark.soak
+@pytest.mark.parametrize("pebble_program", ["trixie"], indirect=True)  # renewal information needs Pebble 2.6
 async def test_the_ca_can_ask_for_an_early_renewal(site: Site) -> None:
-    if not await site.pebble.has_ari():
-        pytest.skip("renewal information needs Pebble 2.6")
     site.route(HOST)
     first = await site.issued()
     assert site.pebble.payloads("renewalInfo")
