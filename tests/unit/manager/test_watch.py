@@ -272,3 +272,25 @@ async def test_a_version_of_the_future_is_of_another_past() -> None:
     manager.apply()
     with pytest.raises(TooOldError, match="restored or recovered; list again"):
         await anext(manager.rpcs.Watch(WatchRequest(resume_from=9)))
+
+
+@pytest.mark.parametrize("entries_of_raft", [0, 1, 3])
+async def test_the_state_of_a_snapshot_can_be_followed_from_its_own_index(entries_of_raft: int) -> None:
+    """A snapshot may end with entries that leave the state alone, such as the one that adds a manager."""
+    log = Log()
+    log.write("a")
+    leader = Manager(log)
+    leader.apply()
+    image = leader.store.snapshot
+    last_index = image.index + entries_of_raft
+    joiner = Manager(log)
+    joiner.store.machine.load(image, last_index)
+    await settle()
+
+    commits = joiner.store.follow(joiner.store.snapshot.index)
+    log.write("b")
+    joiner.store.machine.apply(last_index + 1, 1, log.entries[-1])
+
+    assert [batch.index for batch in await anext(commits)] == [last_index + 1]
+    with pytest.raises(TooOldError):
+        await anext(joiner.store.follow(image.index - 1))
