@@ -2,7 +2,7 @@
 
 Cluster    three managers, and a worker that runs the programs and the containers
 Faults     --faults kills and power losses, and --cuts partitions from the other managers. Each hits the manager
-           that `watch.js` uses. Leaders are restarted as needed, so that it leads in about half of each kind
+           that `watch.js` uses. Managers are restarted as needed, so that it leads in about half of each kind
 Load       `deploy.js` all the time, in two loops: one adds a service without replicas, the other updates a container
 Checked    the watch printed each added service once; its lines are those that a manager replays which the fault did
            not hit; it never listed again; every deploy succeeded, and each added service was created by its deploy
@@ -15,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -43,7 +44,7 @@ PACKAGES = Path(sys.prefix) / "grpc-clients" / "node_modules"  # filled by scrip
 KILL, POWER_LOSS, CUT = "kill", "power loss", "partition"
 PATIENCE_S = 90.0
 POLL_S = 0.05
-HAND_OVERS = 20
+RESTARTS = 40
 ADDED = 'services: {s${NUMBER}: {image: "IMAGE", deploy: {replicas: 0}}}'
 UPDATED = """services:
   web:
@@ -171,18 +172,20 @@ class Replay:
 
 
 def _prepare(side: Raftswarm, example: Example, replay: Replay, wanted: set[bool]) -> tuple[Host, bool]:
-    """Return the host of the watch's manager and whether it leads. Restart leaders until that answer is wanted."""
-    for _ in range(HAND_OVERS):
+    """Return the host of the watch's manager and whether it leads. Restart managers until that answer is wanted."""
+    for _ in range(RESTARTS):
         _wait_for_news(example)
         watched = next(host for host in side.hosts if host.address == example.watched_address())
         leader = side.leader()
         if (watched is leader) in wanted:
             return watched, watched is leader
-        stopped = side.processes_of_manager(leader)
-        leader.kill(MANAGER, signal.SIGTERM)
-        _wait_for_restart(side, leader, stopped)
-        replay.read(apart_from=leader)
-    raise BenchError(f"the watch's manager did not get the wanted role in {HAND_OVERS} restarts of the leader")
+        # If only leaders were restarted, the watch and the leadership could move to the same manager every time.
+        restarted = random.choice(managers(side))
+        stopped = side.processes_of_manager(restarted)
+        restarted.kill(MANAGER, signal.SIGTERM)
+        _wait_for_restart(side, restarted, stopped)
+        replay.read(apart_from=restarted)
+    raise BenchError(f"the watch's manager did not get the wanted role in {RESTARTS} restarts of managers")
 
 
 def _round(arena: Arena, side: Raftswarm, example: Example, fault: str, victim: Host) -> float:

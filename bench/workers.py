@@ -2,9 +2,9 @@
 
 Services   as compose gives them: every three share a network, and the first of these publishes a port. In every third
            network the second has a route. With --plain they have none of that
-Measured   join      seconds and the leader's CPU until all workers have a session; the run fails if the term changed
+Measured   join      seconds and the leader's CPU until all workers have a session, and the elections meanwhile
            create    seconds until all tasks (--services services of --replicas each) are known to run, and
-                     the leader's CPU until all workers have learnt of them; the run fails if a session was lost
+                     the leader's CPU until all workers have learnt of them, and the sessions lost
            rest      CPU of each manager as a share of one core, over --rest-s seconds, with every worker's heartbeat
                      once a second (beyond 500 workers: 500 a second together); and its resident memory
            replace   the leader's CPU, beyond that at rest, for a task with a published port that is restarted
