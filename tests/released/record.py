@@ -5,7 +5,6 @@ import json
 import lzma
 import os
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
@@ -26,14 +25,6 @@ BUF = CHECKOUT / "manager/web/node_modules/.bin/buf"
 def record_protocol(sources: Path, record: Path) -> None:
     """Keep the compiled .proto files, so that `buf breaking` needs neither git's history nor a network."""
     run([BUF, "build", sources / "proto", "--exclude-source-info", "-o", record / "api.binpb.gz"])
-
-
-def record_surface(build: releases.Build, record: Path) -> None:
-    described = run(
-        [sys.executable, "-m", "tests.released.surface"], env=os.environ | {"PYTHONPATH": str(build.folder)}
-    )
-    (record / "surface.txt").write_text(described.stdout)
-    shutil.copy(build.folder.parent / "examples" / "client.py", record / "client.py.txt")
 
 
 def record_state(build: releases.Build, record: Path) -> None:
@@ -72,7 +63,6 @@ def main() -> None:
         if (record / "node.tar.xz").exists():
             parser.error(f"{record} exists, and a record is never made again")
         if not options.state_only:
-            record_surface(build, Path(unfinished))
             record_protocol(Path(source), Path(unfinished))
         record_state(build, Path(unfinished))
         shutil.copytree(unfinished, record, dirs_exist_ok=True)
