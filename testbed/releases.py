@@ -19,7 +19,7 @@ from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.6.0", "9bdf0f844829d68e3226b6e900fb205e1e97c6e7"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.7.0", "5986251abc1a550c266eee9b71a3dca10bf9d542"
 _SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli", "distribution")
 _GIT = ("git", "-C", str(CHECKOUT))
 

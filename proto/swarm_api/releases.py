@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from swarm_api.objects_pb2 import Cluster, Node
 
 #: Of the code that runs. The package's metadata are those of the files, which an upgrade replaces under a daemon.
-VERSION = "0.7.0"
+VERSION = "0.8.0"
 #: The version of whatever names none.
 FIRST_VERSION = "0.1.0"
 #: Sent with every call to a manager.
@@ -46,7 +46,7 @@ class Release(NamedTuple):
 
 RELEASE = Release.of(VERSION)
 #: The oldest release whose nodes work alongside nodes of this one.
-PREVIOUS_RELEASE = Release(0, 6)
+PREVIOUS_RELEASE = Release(0, 7)
 _cluster_release = lru_cache(8)(Release.of)  # every write asks several times
 
 

@@ -38,6 +38,7 @@ SCHEMAS = {
     Release(0, 5): 6,
     Release(0, 6): 7,
     Release(0, 7): 8,
+    Release(0, 8): 9,
 }
 #: This build reads all versions up to this one.
 SCHEMA_VERSION = max(SCHEMAS.values())
