@@ -33,7 +33,7 @@ async def store_parts(
     all parts than a caller waits. Raises ManagerError if the deploy would be refused.
     """
     is_repeated = store.snapshot.requests.get(request.request_id) is not None
-    may_have_parts = request.sent_folders or request.is_before_0_5 or any(map(is_part, request.configs))
+    may_have_parts = request.sent_folders or any(map(is_part, request.configs))
     if request.dry_run or is_repeated or not may_have_parts:
         return None
     parts: list[ConfigSpec] = []

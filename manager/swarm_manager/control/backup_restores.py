@@ -48,7 +48,6 @@ from swarm_manager.core.backups.restored_state import is_reading_targets
 from swarm_manager.core.backups.restores import (
     Pick,
     begin,
-    can_load_live,
     lacks_dump,
     needs_no_restore,
     record_at,
@@ -166,9 +165,7 @@ def _plan_id(view: View, restores: Sequence[PlannedRestore]) -> str:
 
 
 def _pick(request: RestoreBackupsRequest) -> Pick:
-    if request.last_good:
-        return Pick.LAST_GOOD
-    return Pick.LATEST if request.as_in_0_3 else Pick.UNDISPUTED
+    return Pick.LAST_GOOD if request.last_good else Pick.UNDISPUTED
 
 
 def _nearest(view: View, series: BackupSeries, wanted: BackupRecord) -> BackupRecord:
@@ -236,7 +233,7 @@ class _Plan:
         if set_back:
             remedy = Remedy(
                 action="Restore them together, or this one alone, which may then not match the others.",
-                cli="add --together, or --alone if the data need not match (swarm-cli 0.5 or later)",
+                cli="add --together, or --alone if the data need not match",
                 rpc="RestoreBackups",
                 field="together",
             )
@@ -296,7 +293,7 @@ class _Plan:
         view, request = self._view, self._request
         series = named_series(view, request.volume, request.from_node, request.snapshot_id)
         named = self._destination(series)
-        if request.as_name or request.alone or request.as_in_0_3:
+        if request.as_name or request.alone:
             return [named]
         try:
             record = record_at(view, series, request.at_s, request.snapshot_id, _pick(request))
@@ -402,7 +399,7 @@ class _Plan:
                 warnings and is_folder(covered.volume) and not asked.privileged
             ):  # no task of the caller could write there
                 raise RestoreError(warnings[0])
-            asked.live = request.live or (request.as_in_0_3 and can_load_live(view, covered))
+            asked.live = request.live
             begun.append(begin(view, covered, asked, request.at_s, _pick(request)))
         for series in begun:
             restore = series.restore

@@ -107,7 +107,7 @@ class FilePreviewer:
 def _may_reach_written_folder(view: View, request: DeployStackRequest) -> bool:
     names = {folder.name for folder in request.sent_folders}
     names.update(wanted.mount.project_folder for wanted in request.folder_mounts)
-    return request.is_before_0_5 or any(has_volume(view, name) for name in names)
+    return any(has_volume(view, name) for name in names)
 
 
 def _copies(view: View, folder: str) -> Iterator[tuple[str, str]]:

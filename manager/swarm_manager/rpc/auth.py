@@ -31,7 +31,6 @@ from typing import Protocol
 
 from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import name_of
-from swarm_api.releases import Release
 from swarm_api.security.identity import (
     GUEST,
     JOINER_MANAGER,
@@ -93,8 +92,6 @@ class Caller:
     address: str = ""  # where it calls from, for people: ipv4:10.0.0.5:41234, or a manager's socket
     proof: bytes = field(default=b"", repr=False)  # what it showed: its certificate (PEM), LOCAL_ROOT, or a WebProof
     refused: ManagerError | None = None  # why it could not be identified; such a caller has no role
-    #: The release of a user's client, if that is earlier than the cluster's version. It is not forwarded.
-    earlier_release: Release | None = field(default=None, compare=False)
     #: What it was judged by in the state.  The judgement holds for as long as these are the same objects.
     judged_by: tuple[object, ...] = field(default=(), repr=False, compare=False)
 

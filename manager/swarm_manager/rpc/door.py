@@ -41,7 +41,6 @@ from swarm_manager.rpc.observers import HandledCall, Observer
 from swarm_manager.rpc.open_streams import OpenStreams
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.servicers import Handlers
-from swarm_manager.rpc.skew import set_earlier_defaults
 from swarm_manager.rpc.status import StatusError, status_of
 
 _log = structlog.get_logger("api")
@@ -253,7 +252,6 @@ def _parsed(caller: Caller, rule: Rule, raw: bytes) -> Message:
         request.DiscardUnknownFields()  # no policy checks them, and a node of the next release would act on them
     if (wrong := next(malformed(request), None)) is not None:
         raise BadRequestError(wrong)
-    set_earlier_defaults(caller, request)
     if rule.has_request_id and not getattr(request, "request_id"):  # noqa: B009 - a field some types have
         setattr(request, "request_id", new_id())  # noqa: B010 - so that we may repeat it through a failover
     return request

@@ -8,9 +8,6 @@ from typing import Any
 
 from google.protobuf.message import Message
 from swarm_api import releases
-from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
-from swarm_api.backup_targets_pb2 import AddBackupTargetRequest
-from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.features import feature_refusal, may_have_new_feature, new_feature
 
 from swarm_manager.errors import RefusedError
@@ -36,29 +33,9 @@ def checking_versions(authenticate: Authenticate, store: Store) -> Authenticate:
             refusal = releases.admission_refusal(version or releases.FIRST_VERSION, cluster)
         elif version and caller.role == USER and peer.method != _GET_INFO:
             refusal = releases.client_refusal(version, releases.VERSION)
-            release = releases.Release.of(version)
-            if release < releases.cluster_version(store.snapshot.cluster):
-                caller = replace(caller, earlier_release=release)
         return replace(caller, refused=RefusedError(refusal)) if refusal else caller
 
     return identify
-
-
-def set_earlier_defaults(caller: Caller, request: Message) -> None:
-    """Write into a request the defaults of its client's release, where they have changed since.
-
-    This comes before a call is forwarded, because only the first manager sees the client's version.
-    """
-    if caller.earlier_release is None or caller.earlier_release >= releases.Release(0, 5):
-        return
-    if isinstance(request, DeployStackRequest) and not request.HasField("compose"):  # the manager reads a text itself
-        request.is_before_0_5 = True
-    if caller.earlier_release >= releases.Release(0, 4):
-        return
-    if isinstance(request, AddBackupTargetRequest) and not request.spec.HasField("min_age_s"):
-        request.spec.min_age_s = 0
-    if isinstance(request, RestoreBackupsRequest):
-        request.as_in_0_3 = True
 
 
 def checking_features(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Handlers:
