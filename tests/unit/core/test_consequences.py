@@ -5,6 +5,7 @@ from swarm_api.alert_state_pb2 import Alert
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.overview_pb2 import SEVERITY_ERROR, Problem
+from swarm_api.releases import RELEASE
 from swarm_api.specs_pb2 import Permission, RoleBinding
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, Mount
 from swarm_manager.core.access.grants import Grants
@@ -32,7 +33,7 @@ class Sites(Watched):
 
     def __init__(self):
         super().__init__()
-        self.put(Cluster(id="cluster", version="0.4", spec={"web": {"enabled": True}}))
+        self.put(Cluster(id="cluster", version=str(RELEASE), spec={"web": {"enabled": True}}))
         for number in (1, 2):
             node = copy_of(self.snapshot.nodes[f"n{number}"])
             node.manager_address = f"10.0.0.{number}:2377"
@@ -249,7 +250,7 @@ def test_the_event_of_a_paused_update_names_the_failed_task(cluster):
     ],
 )
 def test_the_link_of_a_lost_manager_leads_to_another(cluster, web, links):
-    cluster.put(Cluster(id="cluster", meta=cluster.snapshot.cluster.meta, spec={"web": web}))
+    cluster.put(Cluster(id="cluster", version=str(RELEASE), meta=cluster.snapshot.cluster.meta, spec={"web": web}))
     stored = Alert(id="node_down/n2", kind="node_down", subject="n2", subject_kind="node")
     alert = Links(cluster.snapshot, "n1").in_alert(stored)
     assert (alert.link, alert.spare_link) == links

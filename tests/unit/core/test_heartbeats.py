@@ -3,6 +3,7 @@
 from collections import Counter
 
 from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
+from swarm_api.releases import RELEASE
 from swarm_manager.core.cluster.heartbeats import MAX_AT_ONCE, down_after_ns, period_ns, until_next_ns
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
@@ -11,7 +12,7 @@ from swarm_manager.core.state.transaction import Transaction
 
 def view_of(nodes: int, period_s: int = 0, down_after_s: int = 0) -> View:
     txn = Transaction(Snapshot())
-    cluster = Cluster(id="cluster")
+    cluster = Cluster(id="cluster", version=str(RELEASE))
     cluster.spec.heartbeat_period.seconds = period_s
     cluster.spec.node_down_after.seconds = down_after_s
     txn.put(ObjectKind.OBJECT_KIND_CLUSTER, cluster)

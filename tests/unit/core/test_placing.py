@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from swarm_api.objects_pb2 import Cluster, Network, Node, ObjectKind, Task
+from swarm_api.releases import RELEASE
 from swarm_api.spec.constraints import ConstraintError, parse_constraint
 from swarm_api.specs_pb2 import Placement
 from swarm_api.types_pb2 import EndpointSpec, NodeRole, NodeState, Platform, RestartPolicy, TaskState
@@ -164,7 +165,7 @@ def test_some_addresses_are_reserved_for_gateways() -> None:
 
 def with_pools(*pools: str, prefix: int = 24) -> Transaction:
     txn = Transaction(Snapshot())
-    cluster = Cluster(id="c")
+    cluster = Cluster(id="c", version=str(RELEASE))
     cluster.spec.address_pools.extend(pools)
     cluster.spec.subnet_prefix_length = prefix
     txn.put(ObjectKind.OBJECT_KIND_CLUSTER, cluster)

@@ -7,6 +7,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from google.protobuf.message import Message
 from swarm_api.objects_pb2 import Cluster, Config, Group, Node, Role, User
+from swarm_api.releases import RELEASE
 from swarm_api.security import identity
 from swarm_api.security.join_token import JoinToken
 from swarm_api.specs_pb2 import ConfigSpec, GroupSpec, RoleSpec, UserSpec
@@ -57,7 +58,7 @@ class Store(stores.MemoryStore):
 
 def new_store() -> Store:
     """That of manager m1, which leads."""
-    cluster = Cluster(id="c1")
+    cluster = Cluster(id="c1", version=str(RELEASE))
     cluster.root_ca.certificate_pem, cluster.root_ca.key_pem = CA.certificate_pem, CA.key_pem
     tokens = cluster.root_ca.join_tokens
     tokens.worker, tokens.manager = (str(identity.make_token(CA.certificate_pem, pki.new_secret())) for _ in "ab")
@@ -327,7 +328,7 @@ async def test_only_a_manager_of_the_cluster_forwards(
 
 async def test_a_managers_certificate_alone_does_not_speak_for_others(authenticate: Authenticator) -> None:
     thief = certificate("swarm-manager", "m1")
-    without_key = CallerProofs(stores.furnished(Cluster(id="c1")))
+    without_key = CallerProofs(stores.furnished(Cluster(id="c1", version=str(RELEASE))))
     with pytest.raises(NotLeaderError):
         without_key.make(METHOD, LOCAL_ROOT, "")
     for forged in ({PROOF: LOCAL_ROOT, MAC: b""}, {PROOF: LOCAL_ROOT, MAC: bytes(32)}, {MAC: "text"}):

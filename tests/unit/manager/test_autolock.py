@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import RELEASE
 from swarm_manager.ca.unlock_key import new_unlock_key, unlock_key_bytes
 from swarm_manager.errors import BadRequestError
 from swarm_manager.offline.autolock import KeyWrapping
@@ -44,7 +45,7 @@ class Keeping:
         return KeyFile(FakeDisk(self.keys, "keys"))
 
     async def follow(self, unlock_key: str, version: int) -> None:
-        self.cluster = Cluster(id="c1", unlock_key=unlock_key)
+        self.cluster = Cluster(id="c1", version=str(RELEASE), unlock_key=unlock_key)
         self.cluster.meta.version.index = version
         await self.keeper.reconcile()
 

@@ -6,6 +6,7 @@ import grpc
 import pytest
 from swarm_api.client.manager_channel import channel_options
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import RELEASE
 from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials, new_key_and_csr, utc_now
 from swarm_manager.ca import pki, rotation
 from swarm_manager.ca.credentials import CredentialsFile
@@ -25,7 +26,7 @@ def issued(cluster: Cluster) -> NodeCredentials:
 
 async def test_a_ca_that_is_applied_while_the_port_opens_is_trusted(tmp_path: Path) -> None:
     """The port opens as soon as there is a state, while a new manager still applies the rest of the log."""
-    before = Cluster(id="c1")
+    before = Cluster(id="c1", version=str(RELEASE))
     rotation.install(before.root_ca, pki.create_ca(before.id, utc_now()))
     after = copy_of(before)
     rotation.begin(after, utc_now(), force=False)

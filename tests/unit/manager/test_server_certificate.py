@@ -12,6 +12,7 @@ from swarm_api.client.errors import NotAManagerError
 from swarm_api.control_pb2 import CreateSecretRequest, CreateSecretResponse
 from swarm_api.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import RELEASE
 from swarm_api.security import identity
 from swarm_manager.ca import pki, server_certificate
 from swarm_manager.ca.server_certificate import ServerCertificates
@@ -20,7 +21,7 @@ CA = pki.create_ca("c1", identity.utc_now())
 
 
 def cluster(ca: pki.CertificateAuthority = CA) -> Cluster:
-    made = Cluster(id="c1")
+    made = Cluster(id="c1", version=str(RELEASE))
     made.root_ca.certificate_pem, made.root_ca.key_pem = ca.certificate_pem, ca.key_pem
     return made
 
