@@ -40,3 +40,8 @@ lint:
 breaking:
   use:
     - FILE
+    - FIELD_NO_DELETE_UNLESS_NAME_RESERVED
+    - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
+  # A field that the previous release does not read may go, but never one of a spec or of a stored message.
+  except:
+    - FIELD_NO_DELETE

@@ -62,7 +62,6 @@ class RestoreBackupsRequest(_message.Message):
     TOGETHER_FIELD_NUMBER: _builtins.int
     ALONE_FIELD_NUMBER: _builtins.int
     LAST_GOOD_FIELD_NUMBER: _builtins.int
-    AS_IN_0_3_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -95,8 +94,6 @@ class RestoreBackupsRequest(_message.Message):
     """with `volume`: leave those as they are"""
     last_good: _builtins.bool
     """take an earlier backup if the latest is doubtful, damaged or part of a broken moment"""
-    as_in_0_3: _builtins.bool
-    """set for clients of 0.3: `volume` alone, the latest backup even if doubtful, and live loads"""
     @_builtins.property
     def confirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the snapshots of a dry run; if there are any, others are refused"""
@@ -125,11 +122,10 @@ class RestoreBackupsRequest(_message.Message):
         together: _builtins.bool = ...,
         alone: _builtins.bool = ...,
         last_good: _builtins.bool = ...,
-        as_in_0_3: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "alone", b"alone", "as_in_0_3", b"as_in_0_3", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "last_good", b"last_good", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "together", b"together", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "alone", b"alone", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "last_good", b"last_good", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "together", b"together", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2013,7 +2013,7 @@ class CreateServiceResponse(_message.Message):
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     login_stored: _builtins.bool
-    """false although the request had one: the leader is of release 0.3"""
+    """true if the request had one; a manager of 0.7 reads it"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     version: _builtins.int
@@ -2336,8 +2336,8 @@ class ListTasksRequest(_message.Message):
     EXACT_DESIRED_STATES_FIELD_NUMBER: _builtins.int
     stale: _builtins.bool
     exact_desired_states: _builtins.bool
-    """A task on a node that is down stays wanted until another node takes over. Without this it is listed with the
-    desired state SHUTDOWN meanwhile: clients of 0.2 would count it as running.
+    """Ignored: a task on a node that is down is always listed as wanted, until another node takes over.
+    A manager of 0.7 does so only if this is set.
     """
     @_builtins.property
     def filter(self) -> Global___Filter: ...

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19swarm_api/transfers.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"[\n\x0eTransferSource\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x0c\n\x04host\x18\x05 \x01(\t\"{\n\x13ReadTransferRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\t\x12\x0c\n\x04part\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x11\n\treader_id\x18\x05 \x01(\t\x12\x12\n\nomit_crc32\x18\x06 \x01(\x08\",\n\rTransferChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\r\n\x05\x63rc32\x18\x02 \x01(\x07\x32i\n\tTransfers\x12\\\n\x0cReadTransfer\x12\x1d.swarm.v1.ReadTransferRequest\x1a\x17.swarm.v1.TransferChunk\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19swarm_api/transfers.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"[\n\x0eTransferSource\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x0c\n\x04host\x18\x05 \x01(\t\"y\n\x13ReadTransferRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\t\x12\x0c\n\x04part\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x11\n\treader_id\x18\x05 \x01(\tJ\x04\x08\x06\x10\x07R\nomit_crc32\"*\n\rTransferChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0cJ\x04\x08\x02\x10\x03R\x05\x63rc322i\n\tTransfers\x12\\\n\x0cReadTransfer\x12\x1d.swarm.v1.ReadTransferRequest\x1a\x17.swarm.v1.TransferChunk\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,9 +38,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TRANSFERSOURCE']._serialized_start=61
   _globals['_TRANSFERSOURCE']._serialized_end=152
   _globals['_READTRANSFERREQUEST']._serialized_start=154
-  _globals['_READTRANSFERREQUEST']._serialized_end=277
-  _globals['_TRANSFERCHUNK']._serialized_start=279
-  _globals['_TRANSFERCHUNK']._serialized_end=323
-  _globals['_TRANSFERS']._serialized_start=325
-  _globals['_TRANSFERS']._serialized_end=430
+  _globals['_READTRANSFERREQUEST']._serialized_end=275
+  _globals['_TRANSFERCHUNK']._serialized_start=277
+  _globals['_TRANSFERCHUNK']._serialized_end=319
+  _globals['_TRANSFERS']._serialized_start=321
+  _globals['_TRANSFERS']._serialized_end=426
 # @@protoc_insertion_point(module_scope)

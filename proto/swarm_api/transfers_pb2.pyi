@@ -66,7 +66,6 @@ class ReadTransferRequest(_message.Message):
     PART_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
     READER_ID_FIELD_NUMBER: _builtins.int
-    OMIT_CRC32_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """the sender"""
     ticket: _builtins.str
@@ -74,8 +73,6 @@ class ReadTransferRequest(_message.Message):
     offset: _builtins.int
     reader_id: _builtins.str
     """set from the caller's certificate by the node or manager that takes the call"""
-    omit_crc32: _builtins.bool
-    """TLS guards each hop, and the reader checks layers and volumes by their digests"""
     def __init__(
         self,
         *,
@@ -84,11 +81,10 @@ class ReadTransferRequest(_message.Message):
         part: _builtins.str = ...,
         offset: _builtins.int = ...,
         reader_id: _builtins.str = ...,
-        omit_crc32: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "offset", b"offset", "omit_crc32", b"omit_crc32", "part", b"part", "reader_id", b"reader_id", "ticket", b"ticket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "offset", b"offset", "part", b"part", "reader_id", b"reader_id", "ticket", b"ticket"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -99,19 +95,16 @@ class TransferChunk(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     DATA_FIELD_NUMBER: _builtins.int
-    CRC32_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
-    crc32: _builtins.int
-    """the first builds of 0.2 require it"""
+    """without a checksum: TLS guards each hop, and the reader checks layers and volumes by their digests"""
     def __init__(
         self,
         *,
         data: _builtins.bytes = ...,
-        crc32: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["crc32", b"crc32", "data", b"data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

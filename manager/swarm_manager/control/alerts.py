@@ -15,7 +15,6 @@ from swarm_api.alerts_pb2 import (
     SilenceAlertsRequest,
     TestAlertChannelsRequest,
 )
-from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.alert_delivery import DeliveryError
@@ -104,7 +103,7 @@ class AlertRpcs(ServicerBase):
                 raise BadRequestError(refusal)
             stored = next((channel for channel in changed.channels if channel.name == wanted.name), None)
             delivered = stored.delivered if stored is not None and takes_notices(stored) else changed.last_notice
-            if stored is None and cluster_version(snapshot.cluster) >= Release(0, 4):
+            if stored is None:
                 note_new_channel(changed, wanted.name)
             stored = stored or changed.channels.add()
             if len(changed.channels) > _MAX_CHANNELS:

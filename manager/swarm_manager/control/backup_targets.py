@@ -11,7 +11,6 @@ from swarm_api.defaults import MAX_BACKUP_TARGETS, MIN_PASSPHRASE_LENGTH
 from swarm_api.ids import new_id
 from swarm_api.kinds import BACKUP_TARGET, name_of, redacted
 from swarm_api.naming import name_error
-from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.targets import STATE_REPOSITORY, TargetError, foreign_settings, repository_in
 from swarm_api.types_pb2 import Remedy
@@ -47,11 +46,11 @@ class BackupTargetRpcs(ServicerBase):
         """Test a target and store it. The leader's loop then sends the state there."""
         target = BackupTarget(id=new_id(), spec=tidied(request.spec), credentials=tidied(request.credentials))
         target.credentials.seed = secrets.token_bytes(32)
+        if not target.spec.HasField("min_age_s"):
+            target.spec.min_age_s = DEFAULT_MIN_AGE_S
 
         def decide(view: View, changes: ChangeSetBuilder) -> api.AddBackupTargetResponse:
             target.state.wanted_index = view.index + 1
-            if not target.spec.HasField("min_age_s") and cluster_version(view.cluster) >= Release(0, 4):
-                target.spec.min_age_s = DEFAULT_MIN_AGE_S
             changes.create(_checked(view, target))
             return api.AddBackupTargetResponse(target=redacted(target))
 

@@ -24,14 +24,12 @@ from urllib.parse import quote
 import grpc
 from swarm_api.compose._notes import Note
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.features import feature_refusal
 from swarm_api.kinds import STACK
-from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import ErrorDetail, FileRemark
 
 from swarm_manager.control import permitted
 from swarm_manager.control.stack_source import deployed_stack
-from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
@@ -105,8 +103,6 @@ class ComposeLoader:
             if _may_be_converted(request):
                 return request, []
             raise BadRequestError("The compose file has no service to deploy; add one, or name one of its profiles.")
-        if (version := cluster_version(view.cluster)) < Release(0, 3):
-            raise RefusedError(feature_refusal("A compose file as text", version))
         return loaded, [Note(text) if text in answer["notes"] else text for text in answer["warnings"]]
 
     def _check(self, request: DeployStackRequest) -> None:

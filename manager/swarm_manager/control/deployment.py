@@ -28,7 +28,6 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job, mode_of
@@ -178,9 +177,7 @@ class Deployment:
         stack.annotations.name, stack.source = request.name, request.source
         record_folder(stack, request.folder)
         record_variables(self._before, stack, request)
-        # A leader of 0.1 would deploy without adding a revision, and show the others to all who may list stacks.
-        keeps_history = cluster_version(self._before.cluster) >= Release(0, 2)
-        if keeps_history and (summary := stack_history.summary_of(self._summary)):
+        if summary := stack_history.summary_of(self._summary):
             earlier = [] if known is None else stack_history.judged_revisions(self._before, known, ns(changes.now))
             revision = stack_history.next_revision(self._txn, stack, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary

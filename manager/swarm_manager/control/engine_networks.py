@@ -3,10 +3,8 @@
 Nodes cannot take a container out of these networks. So one that has left is marked, and cannot start until it is back.
 """
 
-from swarm_api.features import feature_refusal
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ServiceSpec, Standalone
 from swarm_api.types_pb2 import NetworkAttachmentConfig
@@ -18,11 +16,9 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError
 
 
-def leave(view: View, service: Service, spec: ServiceSpec, network: str) -> None:
+def leave(service: Service, spec: ServiceSpec, network: str) -> None:
     """Mark `spec`, the container's next one, as disconnected from this network of the engines."""
     _refuse_unchangeable(service, network)
-    if (version := cluster_version(view.cluster)) < Release(0, 4):  # an older leader would start it
-        raise RefusedError(feature_refusal(f"A disconnect from {network}", version))
     targets = [attachment.target for attachment in spec.task.networks] or ["bridge"]
     if left_network(service) or network not in targets:
         raise RefusedError(f"Container {name_of(service)} is not connected to the network {network}.")

@@ -18,7 +18,6 @@ from swarm_api.images.notes import (
 from swarm_api.kinds import CONFIG, SERVICE, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Config, SeenImages, Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import Platform
 
@@ -112,8 +111,6 @@ def _is_overtaken(view: View, note: Config) -> bool:
 def note_before_down(view: View, changes: ChangeSetBuilder, service: Service, *, with_volumes: bool) -> None:
     """Leave a service's pin for its next deploy, unless a build or a pull has left what that deploy should take."""
     container, note = service.spec.task.container, note_of(view, name_of(service))
-    if cluster_version(view.cluster) < Release(0, 5):  # an earlier leader would prefer the note to a later push
-        return
     digest = pinned_digest(container.image, container.image_pin)
     if service.spec.task.one_off or not digest:
         return

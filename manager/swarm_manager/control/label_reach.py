@@ -4,7 +4,6 @@ from google.protobuf.message import Message
 from swarm_api.control_pb2 import DeployStackResponse
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing.labels.options import written_labels
 
 from swarm_manager.control.permitted import described
@@ -25,8 +24,6 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     }
     deployed = [change.id for change in reply.changes] if isinstance(reply, DeployStackResponse) else []
     if not (written or deployed) or not (view.route_services or any(map(_traefik_labels, written.values()))):
-        return
-    if cluster_version(view.cluster) < Release(0, 4):
         return
     may_update_all = grants(view).may_all("update", SERVICE.noun)
     for service_id, new in written.items():

@@ -12,7 +12,6 @@ from swarm_api.control_pb2 import (
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError
 
@@ -121,7 +120,7 @@ def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:
 def _note_exit_code(view: View, service: Service, stopped: Service) -> None:
     code = exit_code_of(view, service)
     stopped.ClearField("exit_code_before_stop")
-    if code is not None and cluster_version(view.cluster) >= Release(0, 7):
+    if code is not None:
         stopped.exit_code_before_stop = code
 
 

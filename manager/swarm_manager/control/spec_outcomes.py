@@ -2,7 +2,6 @@
 
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_standalone
 
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
@@ -14,8 +13,6 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 def record(view: View, changes: ChangeSetBuilder) -> None:
     """Add an outcome to each service that gets another release, or a correction of its failed one."""
-    if cluster_version(view.cluster) < Release(0, 5):
-        return
     for change in changes.change_set.changes:
         if change.kind != SERVICE.number or change.delete:
             continue

@@ -20,7 +20,6 @@ from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part_names
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
@@ -78,8 +77,7 @@ def next_revision(
     unnumbered -= {spec.annotations.name for spec in request.services}
     revision = _recorded(after, stack, {*unnumbered, *request.keep_replicas})
     revision.number = earlier[0].number + 1 if earlier else 1
-    if cluster_version(after.cluster) >= Release(0, 4):  # before that, no leader follows it up
-        revision.outcome = UNFINISHED
+    revision.outcome = UNFINISHED
     if request.commit:
         revision.commit = "".join(filter(str.isprintable, request.commit[:_MAX_COMMIT_LENGTH]))
     return revision

@@ -7,7 +7,6 @@ from swarm_api.compose import DEPLOYED_ENV
 from swarm_api.control_pb2 import DeployStackRequest, GetRequest, GetStackSourceResponse
 from swarm_api.kinds import CONFIG, SECRET, SERVICE, STACK, name_of
 from swarm_api.objects_pb2 import Stack, StackVariables
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.specs_pb2 import SecretSpec
 
@@ -65,8 +64,7 @@ def record_variables(view: View, stack: Stack, request: DeployStackRequest) -> N
         values = {**stack.variables.values, **values}
         unset = set(stack.variables.unset) - values.keys()  # what is unset only now may have a value in the others
     stack.ClearField("variables")
-    # A leader of 0.2 would show them to all who may list stacks.
-    if (values or unset) and cluster_version(view.cluster) >= Release(0, 3):
+    if values or unset:
         stack.variables.CopyFrom(StackVariables(values=values, unset=sorted(unset)))
 
 

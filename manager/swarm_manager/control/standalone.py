@@ -259,7 +259,7 @@ def _update(view: View, service: Service, request: UpdateContainerRequest) -> No
 def _change_networks(view: View, service: Service, spec: ServiceSpec, request: UpdateContainerRequest) -> None:
     name, attachments = spec.annotations.name, spec.task.networks
     if request.disconnect in ENGINE_NETWORKS:
-        engine_networks.leave(view, service, spec, request.disconnect)
+        engine_networks.leave(service, spec, request.disconnect)
     elif request.disconnect:
         network = find(view, NETWORK, request.disconnect)
         attachment = next((attachment for attachment in attachments if attachment.target == network.id), None)

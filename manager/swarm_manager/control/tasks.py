@@ -11,7 +11,6 @@ from swarm_manager.control.permitted import select
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
 from swarm_manager.core.orchestrate.slots.disconnects import DisconnectWaits
-from swarm_manager.core.orchestrate.slots.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 
 
@@ -37,8 +36,6 @@ def _candidates(view: View, request: ListTasksRequest) -> Iterable[Task]:
         tasks = (t for node_id in nodes for t in view.tasks_on_node(node_id).values())
     else:
         tasks = view.tasks.values()
-    if not request.exact_desired_states:
-        tasks = (as_listed_by_0_2(view, task) for task in tasks)
     waits = DisconnectWaits(view)
     for task in tasks:
         if nodes is not None and task.node_id not in nodes:

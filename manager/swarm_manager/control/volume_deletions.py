@@ -6,7 +6,6 @@ from shlex import quote
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder, is_wanted
@@ -118,7 +117,7 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
 
 def _may_defer(view: View, volume: Volume, node_ids: Collection[str]) -> bool:
     """Say whether nodes can delete their copies later. Not while anything mounts the volume: it would start empty."""
-    if cluster_version(view.cluster) < Release(0, 4) or is_folder(volume) or volume.leftovers or not node_ids:
+    if is_folder(volume) or volume.leftovers or not node_ids:
         return False
     tasks = (task for node_id in node_ids for task in holders(view, volume, node_id))
     return not is_made_again(view, volume) and not any(map(is_wanted, tasks))

@@ -8,7 +8,6 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import NODE, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import Annotations, Remedy
@@ -118,7 +117,7 @@ def record_restore(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRe
     if volume.id in view.volumes:
         changes.update(changed)
     else:
-        if request.upload_for_stack and cluster_version(view.cluster) >= Release(0, 7):
+        if request.upload_for_stack:
             changed.spec.annotations.labels[STACK_LABEL] = request.upload_for_stack
             changed.data[0].awaits_deploy = True
             check_spec(changed.spec)

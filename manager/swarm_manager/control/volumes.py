@@ -47,7 +47,7 @@ from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import write
-from swarm_manager.core.data.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
+from swarm_manager.core.data.copies import Copy, adopt, copies_of, copy_on, is_usable
 from swarm_manager.core.data.inherited_mounts import is_inherited
 from swarm_manager.core.data.replaced_folders import is_replaced
 from swarm_manager.core.orchestrate.volumes.volume_moves import fail, obstacles, volumes_of_move, writers
@@ -216,9 +216,9 @@ def _adopt_files(view: View, volume: Volume, copy: Copy, target: str, found: Fou
     name, node = name_of(volume), view.name_of_node(target)
     if copy.node_id != target:
         refuse_taken_place(view, volume, target)
-    if found is None and checks_data(view):  # a node of 0.2 cannot be asked
+    if found is None:
         raise RefusedError(f"Node {node} did not say whether it has files of the volume {name}; try again.")
-    if found is not None and (not found.id or found.is_empty):
+    if not found.id or found.is_empty:
         cli = ways_on(view, volume, copy, tasks_of_copy(view, volume, copy))
         raise RefusedError(
             f"Volume {name} is lost, so it cannot be copied, and {node} has no files under that name",

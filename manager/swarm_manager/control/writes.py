@@ -33,7 +33,6 @@ from swarm_api._write_versions import VersionedReply
 from swarm_api.control_pb2 import DeployStackResponse
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
@@ -71,7 +70,7 @@ async def write(
     request_id: str = getattr(request, "request_id", "")
     if len(request_id) > _MAX_ID_LENGTH:
         raise BadRequestError(f"The id of a request may have at most {_MAX_ID_LENGTH} characters: it is remembered.")
-    fingerprint = _fingerprint(request, store.snapshot) if request_id else b""
+    fingerprint = _fingerprint(request) if request_id else b""
 
     def attempt(snapshot: Snapshot) -> tuple[ChangeSetBuilder, M]:
         builder = ChangeSetBuilder(request_id, fingerprint, store.clock.read().now)
@@ -154,7 +153,7 @@ async def _uninterrupted(proposal: Awaitable[Outcome]) -> Outcome:
         raise
 
 
-def _fingerprint(request: Message, view: View) -> bytes:
+def _fingerprint(request: Message) -> bytes:
     """What tells a request from others with the same id: the RPC, the person, and the message in canonical form.
 
     Without the person, another one could repeat the request with guesses of a secret.  Root is left out: a client
@@ -162,7 +161,7 @@ def _fingerprint(request: Message, view: View) -> bytes:
     """
     found = sha256(method().encode() + b"\0", usedforsecurity=False)
     who = calling()
-    if who is not None and who.is_person and cluster_version(view.cluster) >= Release(0, 2):  # 0.1 leaves it out
+    if who is not None and who.is_person:
         found.update(who.id.encode() + b"\0")
     found.update(request.SerializeToString(deterministic=True))
     return found.digest()[:_FINGERPRINT_BYTES]

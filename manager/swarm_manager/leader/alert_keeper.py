@@ -4,7 +4,6 @@ import asyncio
 import time
 
 from swarm_api.alert_state_pb2 import Alert
-from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.core.alerts.conditions import conditions, has_same_conditions
@@ -28,8 +27,6 @@ async def keep_alerts(store: Store, feed: OverviewFeed, term: int) -> None:
     await asyncio.sleep(_INTERVAL_S)  # a new leader has more urgent work
     while True:
         await asyncio.sleep(until_next(_INTERVAL_S))
-        if cluster_version(store.snapshot.cluster) < Release(0, 3):
-            continue
         asked_s = time.monotonic()
         earlier, picture = picture, await feed.picture_after(picture)
         if not has_same_conditions(earlier, picture):

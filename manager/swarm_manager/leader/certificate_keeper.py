@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 from swarm_api.kinds import CERTIFICATE, CLUSTER, SECRET, SERVICE
 from swarm_api.objects_pb2 import Cluster
-from swarm_api.releases import Release, cluster_version
 from swarm_api.route_certificates_pb2 import Certificate
 from swarm_api.security.identity import CertificateError
 
@@ -47,7 +46,7 @@ class CertificateKeeper:
         """Commit some of the changes that are due. That commit, or one that conflicts, causes the next step."""
         view = self._store.snapshot
         # While keys are exposed, a compromised manager may still receive what is committed.
-        if view.cluster is None or view.cluster.keys_exposed or cluster_version(view.cluster) < Release(0, 3):
+        if view.cluster is None or view.cluster.keys_exposed:
             return
         self._bundles = {secret_id: read for secret_id, read in self._bundles.items() if secret_id in view.secrets}
         for part in split_changes(self._decide(view, view.cluster).change_set.changes):

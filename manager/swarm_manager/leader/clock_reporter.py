@@ -3,8 +3,6 @@
 import asyncio
 from functools import partial
 
-from swarm_api.releases import Release, cluster_version
-
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.cluster.wrong_clocks import clocks_to_store
 from swarm_manager.core.state.objects import copy_of
@@ -22,8 +20,7 @@ async def report_clocks(store: Store, term: int) -> None:
     """Work until cancelled."""
     while True:
         await asyncio.sleep(until_next(_INTERVAL_S))
-        if cluster_version(store.snapshot.cluster) >= Release(0, 5):  # an earlier leader would never take them back
-            await commit(store, term, partial(_store_findings, store.clock))
+        await commit(store, term, partial(_store_findings, store.clock))
 
 
 def _store_findings(clock: ClusterClock, view: View, changes: ChangeSetBuilder) -> None:

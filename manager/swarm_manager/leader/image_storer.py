@@ -13,7 +13,6 @@ from swarm_api.images_pb2 import ListImagesRequest, NodeImages
 from swarm_api.kinds import BACKUP_TARGET, NODE, SERVICE
 from swarm_api.node_backups_pb2 import StoredSnapshot
 from swarm_api.node_images_pb2 import ImageSnapshotRequest
-from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import ResticError
 
 from swarm_manager.core.backups.checks import CheckPlan, image_plan
@@ -155,8 +154,6 @@ def _next_check(target: BackupTarget, image: StoredImage) -> tuple[CheckPlan, in
 
 
 def _writable(view: View) -> list[BackupTarget]:
-    if cluster_version(view.cluster) < Release(0, 4):
-        return []
     return [target for target in view.backup_targets.values() if not (target.read_only or target.is_unread)]
 
 

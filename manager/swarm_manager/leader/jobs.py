@@ -8,7 +8,6 @@ from swarm_api.backup_state_pb2 import BackupSeries
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeLine, SilentNodeError  # noqa: F401 - they were here in 0.4
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 

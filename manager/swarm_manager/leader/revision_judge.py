@@ -5,7 +5,6 @@ import time
 
 from swarm_api.kinds import CLUSTER, STACK
 from swarm_api.objects_pb2 import Stack
-from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, judged
 from swarm_manager.core.state.derived import Excerpts
@@ -41,8 +40,6 @@ async def judge_revisions(store: Store, term: int) -> None:
 
 
 def _open_stacks(view: View) -> list[Stack]:
-    if cluster_version(view.cluster) < Release(0, 4):  # a leader of 0.3 would not clear `deployed_version`
-        return []
     return [view.stacks[stack_id] for stack_id in _open.of(view)]
 
 

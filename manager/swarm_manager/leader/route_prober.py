@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from swarm_api.alert_state_pb2 import RouteFault
 from swarm_api.kinds import CLUSTER, SERVICE
 from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
-from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.alerts.ledger import alerting_of
@@ -52,7 +51,7 @@ class RouteProber:
 
     def fault_of(self, view: View, route: EffectiveRoute, targets: Sequence[Target], now_ns: int) -> RouteFault | None:
         """Return why the route does not count as serving. It is a `Measure`."""
-        fault = measured_fault(self._probes, view, route, targets, now_ns) if _can_probe(view) else None
+        fault = measured_fault(self._probes, view, route, targets, now_ns)
         if fault is not None and fault.state == CHECKING and not self._store.raft.leads:
             return stored_fault(view, route) or fault
         return fault
@@ -83,7 +82,7 @@ class RouteProber:
             while True:
                 await asyncio.sleep(until_next(STEP_S))
                 view = self._store.snapshot
-                inputs = self._targets_by_route(view), view.nodes, view.cluster
+                inputs = targets_to_probe(view), view.nodes, view.cluster
                 if not are_same(inputs, followed):
                     self._follow(view)
                     followed = inputs
@@ -92,13 +91,10 @@ class RouteProber:
                     group.create_task(self._visit(view, node_id, visit))
 
     def _follow(self, view: View) -> None:
-        targets = [target for of_route in self._targets_by_route(view).values() for target in of_route]
+        targets = [target for of_route in targets_to_probe(view).values() for target in of_route]
         nodes = routing_nodes(view) if targets else []
         ready = [node_id for node_id in nodes if view.nodes[node_id].status.state == NODE_STATE_READY]
         self._probes.follow(targets, ready, time.monotonic())
-
-    def _targets_by_route(self, view: View) -> dict[str, list[Target]]:
-        return targets_to_probe(view) if _can_probe(view) else {}
 
     async def _visit(self, view: View, node_id: str, visit: Visit) -> None:
         request = ProbeRoutesRequest(task_ids={target.task_id for target in visit.inspected})
@@ -113,7 +109,7 @@ class RouteProber:
     def _store_faults(self, view: View, changes: ChangeSetBuilder) -> None:
         now_ns = self._store.clock.read().now_ns
         forget_past_outages(self._probes, view, now_ns, time.monotonic())
-        faults = faults_to_store(self._probes, view, self._targets_by_route(view), now_ns)
+        faults = faults_to_store(self._probes, view, targets_to_probe(view), now_ns)
         if faults != dict(alerting_of(view).route_faults):
             alerting = copy_of(alerting_of(view))
             alerting.ClearField("route_faults")
@@ -124,7 +120,3 @@ class RouteProber:
 
 def _has_work(view: View) -> bool:
     return bool(route_table(view).routes or alerting_of(view).route_faults)
-
-
-def _can_probe(view: View) -> bool:
-    return cluster_version(view.cluster) >= Release(0, 4)

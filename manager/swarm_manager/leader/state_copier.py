@@ -7,7 +7,6 @@ from functools import partial
 import structlog
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
 from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, name_of
-from swarm_api.releases import Release, cluster_version
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import PATIENCE_S, Restic
 from swarm_api.restic.targets import STATE_FILE, STATE_REPOSITORY
@@ -82,8 +81,7 @@ class StateCopier:
             snapshots = await opened(target, STATE_REPOSITORY).snapshots()
             if any(cluster.id not in snapshot.tags for snapshot in snapshots):
                 raise ResticError(Cause.OTHER_PLACE, f"{target.spec.url} has the backups of another cluster")
-        # A manager of 0.3 would keep the id when the target gets another address.
-        return found if cluster_version(cluster) >= Release(0, 4) else ""
+        return found
 
     async def _store_state(self, restic: Restic, target: BackupTarget, term: int) -> StateBackup:
         passphrase = target.credentials.passphrase

@@ -182,10 +182,6 @@ class VolumeMover:
             async with aclosing(self._answers(move.target_node_id, "FetchTaskImages", request, FetchProgress)) as parts:
                 while not (await anext(parts)).is_complete:
                     await self._change(move, partial(_hold_up, why=waiting))
-        except UnavailableError as error:
-            is_earlier_release = getattr(error.__cause__, "code", None) is grpc.StatusCode.UNIMPLEMENTED
-            if not is_earlier_release:  # such a node gets the image when the task arrives
-                raise
         except RefusedError as error:
             raise RefusedError(f"Service {service} would lack its image, so it keeps running. {error}") from error
 

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from functools import lru_cache
 
 from swarm_api.objects_pb2 import Cluster, RootCa
-from swarm_api.releases import Release, cluster_version
 from swarm_api.security.identity import NodeCredentials, identify
 from swarm_api.types_pb2 import NodeRole
 
@@ -24,8 +23,6 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import RaftView
 from swarm_manager.store.managers import cluster_of
-
-_ENDORSING = Release(0, 2)  # managers of 0.1 have no identity keys
 
 
 def may_link(cluster: Cluster | None, own: Callable[[], NodeCredentials], node_id: str, certificate_der: bytes) -> bool:
@@ -59,7 +56,7 @@ def pinned(view: View, raft: RaftView, joining: tuple[str, bytes] | None = None)
     """The cluster with the keys that this leader knows; None when it has them.  `joining`: a node's id, and its key."""
     cluster = cluster_of(view)
     is_doubted = bool(doubted(cluster))
-    if cluster_version(cluster) < _ENDORSING or (is_doubted and not cluster.manager_keys):
+    if is_doubted and not cluster.manager_keys:
         return None  # a first key would shut out all managers that have none
     keys = {
         node_id: key

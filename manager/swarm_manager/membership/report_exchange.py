@@ -7,8 +7,8 @@ Theory of operation
     A call costs as much as an idle manager's whole second.  So at rest, each manager calls just one other in a period.
     While it has news or something is wrong, it calls all of them every second.
 
-    A call fails only by its timeout: any answer, also the refusal of a manager of 0.6, shows an open port.  It counts
-    only while Raft's link to that manager is up, so a manager that is dead or restarts is not closed.
+    A call fails only by its timeout: any answer, also a refusal, shows an open port.  It counts only while Raft's link
+    to that manager is up, so a manager that is dead or restarts is not closed.
 
     A path that loses full packets lets no report through in either direction.  A manager that has lost all others in
     this way, while Raft still works and it has asked them to call, takes it that they cannot.
@@ -146,14 +146,10 @@ class ReportExchange:
         await self._calls.cancel()
 
     def ask_for_calls(self, within_s: float) -> bool:
-        """Return whether all managers that follow have called within that time, and ask those that have not.
-
-        One that has never sent a report runs 0.6, and calls no one.
-        """
+        """Return whether all managers that follow have called within that time, and ask those that have not."""
         raft, now = self._store.raft, self._clock()
         following = (member for member in self._others() if not unready_s(raft, member))
-        reporting = (member for member in following if self._peer(member).report is not None)
-        awaited = [member for member in reporting if now - self._peer(member).called_at > within_s]
+        awaited = [member for member in following if now - self._peer(member).called_at > within_s]
         for member in awaited:
             if now - self._peer(member).asked_at >= _ASK_EVERY_S:
                 self._peer(member).asked_at = now

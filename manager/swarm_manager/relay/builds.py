@@ -16,7 +16,6 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import AsyncExitStack, aclosing, contextmanager, suppress
 
-import grpc
 from swarm_api.buildkit_pb2 import GatewaySolve, Prune, Solve
 from swarm_api.builds_pb2 import (
     BuildImageRequest,
@@ -206,18 +205,10 @@ class BuildRpcs:
     ) -> AsyncGenerator[CallBuildKitResponse, None]:
         sent = serialized(CallBuildKitRequest(start=start), requests)
         call = self._nodes.call(node.id, "CallBuildKit", sent, open_stream().over)
-        try:
-            async with aclosing(parsed(call, CallBuildKitResponse)) as answers:
-                async for answer in answers:
-                    answer.ClearField("tags")  # a node must not choose what other nodes call its image
-                    yield answer
-        except StatusError as error:
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-                raise
-            raise RefusedError(
-                f"Node {node_name(node)} runs a release that does not serve BuildKit's clients",
-                Remedy(action="Upgrade the node.", cli=f"upgrade it, {_CLASSIC}"),
-            ) from error
+        async with aclosing(parsed(call, CallBuildKitResponse)) as answers:
+            async for answer in answers:
+                answer.ClearField("tags")  # a node must not choose what other nodes call its image
+                yield answer
 
     async def NoteImage(self, request: NoteImageRequest) -> NoteImageResponse:
         """Leave a digest for the next deploy of a service."""

@@ -15,7 +15,6 @@ from swarm_api.kinds import TASK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.node_kept_logs_pb2 import KeptLogsPart, ListKeptLogsRequest
 from swarm_api.objects_pb2 import Node, Task
-from swarm_api.releases import Release, node_version
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster.log_history import NodeLog
@@ -102,7 +101,7 @@ class KeptLogFinder:
             del self._owners[changed.node_id]
 
     def _may_have(self, node: Node, request: ListKeptLogsRequest) -> bool:
-        if node.status.left or Release.of(node_version(node)) < Release(0, 4):
+        if node.status.left:
             return False
         owners = self._owners.get(node.id)
         if request.task_prefixes or owners is None or owners.listed_at is None:

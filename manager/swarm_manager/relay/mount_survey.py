@@ -15,7 +15,6 @@ from swarm_api.node_volumes_pb2 import (
     InspectMountSourcesRequest,
     MountSources,
 )
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_container import VOLUME_NAME
@@ -56,10 +55,8 @@ class MountSurveyor:
         self._surveys: dict[tuple[str, bytes], asyncio.Task[Survey]] = {}
 
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
-        """Ask the nodes, if all of them know the question."""
+        """Ask the nodes."""
         request = prepared.request
-        if cluster_version(view.cluster) < Release(0, 3):
-            return
         if isinstance(request, MoveVolumesRequest):
             with suppress(ManagerError):  # the decision refuses, on a state that is surely current
                 prepared.found_data = await self._ask_target(view, request)
@@ -117,8 +114,8 @@ async def data_on_node(
 
 
 def _has_new_mounts(view: View, spec: ServiceSpec) -> bool:
-    """Say whether a single service or container needs a survey. A leader before 0.4 would not keep to its result."""
-    if not spec.task.container.mounts or spec.task.one_off or cluster_version(view.cluster) < Release(0, 4):
+    """Say whether a single service or container needs a survey."""
+    if not spec.task.container.mounts or spec.task.one_off:
         return False
     return bool(new_paths(view, spec)) or any(with_new_settings(view, spec))
 

@@ -18,7 +18,6 @@ from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, Upda
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import digest_in, is_digest, listed_name
 from swarm_api.objects_pb2 import SeenImages
-from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.image_notes import note_sharers
 from swarm_manager.control.preparation import Prepared
@@ -51,8 +50,6 @@ class PinImages:
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
         """Pin the specs of the request, or mark it as pending."""
         if isinstance(prepared.request, MoveVolumesRequest):
-            return
-        if cluster_version(view.cluster) < Release(0, 3):  # clients pin, as they must for a leader of 0.2
             return
         key = (caller().id, prepared.request.request_id)
         facts = self._take_facts(key)

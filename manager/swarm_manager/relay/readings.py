@@ -9,7 +9,6 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
-import grpc
 from google.protobuf.message import DecodeError
 from swarm_api.defaults import LOAD_PERIOD_S, USAGE_STEP_S
 from swarm_api.node_readings_pb2 import FollowReadingsRequest, ReadingsPart
@@ -23,7 +22,6 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized, why_
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, sentence
 from swarm_manager.pace import until_next
 from swarm_manager.relay.usage_subject import Subject, subject_of
-from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
 _BATCH_WINDOW_S = 0.3  # answers of nodes within this time go out in one message
@@ -143,6 +141,4 @@ class _HistoryCall:
 
 
 def _problem(error: Exception) -> str:
-    if isinstance(error, StatusError) and error.code is grpc.StatusCode.UNIMPLEMENTED:
-        return "Its version of Raftswarm keeps no readings; upgrade it."
     return sentence(str(error)) if isinstance(error, ManagerError) else "It has stopped sending readings."

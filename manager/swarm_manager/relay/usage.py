@@ -18,7 +18,6 @@ from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.slots.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
 from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized
@@ -137,8 +136,4 @@ def _period_s(request: WatchUsageRequest) -> float:
 
 def _has_container(view: View, task: Task) -> bool:
     has_one = TaskState.TASK_STATE_STARTING <= task.status.state <= TaskState.TASK_STATE_RUNNING
-    return (
-        has_one
-        and bool(task.node_id)
-        and (is_wanted(as_listed_by_0_2(view, task)) or not view.node_is_gone(task.node_id))
-    )
+    return has_one and bool(task.node_id) and (is_wanted(task) or not view.node_is_gone(task.node_id))

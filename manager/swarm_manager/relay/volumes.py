@@ -9,7 +9,6 @@ from google.protobuf.message import DecodeError
 from swarm_api.control_pb2 import PlaceVolumeRequest, PlaceVolumeResponse
 from swarm_api.kinds import STACK, VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
-from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_folder
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
@@ -102,8 +101,6 @@ class VolumeDataRpcs:
         self._require_throughout("update", name_of(volume))
         if first.upload_for_stack:  # recording it would fail only after the node has the files
             require(view, ["update"], STACK.noun, first.upload_for_stack)
-        if cluster_version(view.cluster) < Release(0, 3):  # a leader of 0.2 cannot record another place
-            node_with_data(view, volume, first.node, "--node")
         place = restore_place(view, volume, first.node, first.source)
         if not first.upload_id:
             refuse_used_volume(view, volume, [place.node_id])
@@ -115,7 +112,7 @@ class VolumeDataRpcs:
             view = await self._store.catch_up()
             if view.volumes.get(volume.id, volume).move.id != volume.move.id:
                 raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
-            if first.upload_id or cluster_version(view.cluster) < Release(0, 3):
+            if first.upload_id:
                 return RestoreVolumeResponse()
             return RestoreVolumeResponse(warnings=(await self._record(first, place)).warnings)
 

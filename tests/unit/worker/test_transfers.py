@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from typing import Any
 
@@ -76,13 +75,6 @@ async def test_an_impostor_is_not_asked_and_a_relay_resumes_after_breaks(relay: 
     async with node("impostor", relay).offer("b", pieces) as source:
         assert await read(node("b", relay), source) == DATA
     assert relay.offsets == [0, 2000, 4000]
-
-
-async def test_a_reader_of_an_earlier_build_gets_checksums(relay: BadRelay) -> None:
-    sender = node("a", relay)
-    async with sender.offer("b", pieces) as source:
-        chunks = [one async for one in sender.ReadTransfer(ReadTransferRequest(ticket=source.ticket, reader_id="b"))]
-    assert [one.crc32 for one in chunks] == list(map(zlib.crc32, pieces("", 0)))
 
 
 async def test_all_streams_together_keep_the_rate(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -207,7 +207,7 @@ class _Merger:
             return not self._has_writes(self._sent.ignored_folder(path) or "")
         if self._went_with_written_folder(path):  # they may be data that the user forgot to ignore
             return False
-        # A client before 0.6 does not say what git ignores, so a second checkout may never have had the file.
+        # An archive without a path does not say what git ignores, so a second checkout may never have had the file.
         checkout = self._sent.facts
         return bool(checkout.path) or checkout.is_sole or self._old(path).git == TRACKED
 

@@ -422,8 +422,6 @@ async def _wait_applied(session: OpenSession, *, starting: bool) -> list[str]:
             with closed_calls_as_session_errors(session.address):
                 return list((await session.stub.WaitApplied(request)).busy_tasks)
         except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
-                return []
             if error.code() is not grpc.StatusCode.CANCELLED:
                 raise session_error(error, session.address) from error
         await pause_for_busy_leader()

@@ -10,7 +10,7 @@ from swarm_api.files.atomic_file import open_log
 from swarm_api.node_paths import rotated
 
 LOG_LIMIT_BYTES = 10 * 1024 * 1024
-_OLDER_PART_BYTES = 2 * LOG_LIMIT_BYTES  # a log of release 0.3 may be larger than the free disk
+_OLDER_PART_BYTES = 2 * LOG_LIMIT_BYTES  # a log may have grown larger than the free disk
 _INTERVAL_S = 60.0
 
 

@@ -38,11 +38,6 @@ def first_manager(config: Config, request: InitRequest) -> Machine:
 async def joiner(config: Config, request: JoinRequest, channel: grpc.aio.Channel) -> Machine:
     """This machine in the cluster of the manager to which a token has opened `channel`. Raises AioRpcError."""
     asked_s = time.time()
-    try:
-        answer = await DoctorStub(channel).PrepareJoin(PrepareJoinRequest(), timeout=ISSUE_S)
-    except grpc.aio.AioRpcError as error:
-        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        return machine_at(config, request, is_manager=False)  # a manager of version 0.1
+    answer = await DoctorStub(channel).PrepareJoin(PrepareJoinRequest(), timeout=ISSUE_S)
     machine = machine_at(config, request, is_manager=answer.as_manager)
     return replace(machine, cluster=answer.cluster, clock_ahead_s=-clock_ahead_s(asked_s, answer.now, time.time()))

@@ -123,7 +123,6 @@ class _Volume:
             self._files.set_access("", _access_of(sent.entries[""]))
         begins_written = (bool(sent.ignored_databases) or sent.belongs_to_cluster) and not self._mount.read_only
         listed = sent_list.read_list(folder)
-        listed.format = max(listed.format, self._format(sent))
         is_as_sent = sent_list.is_untouched(folder) and listed.release == self._release
         not_applied: list[str] = []
         if begins_written or not (may_stay_unwritten and is_as_sent):
@@ -137,17 +136,13 @@ class _Volume:
         self._make_files_to_mount_on()
         return not_applied
 
-    def _format(self, sent: SentFiles) -> int:
-        is_cluster_of_0_6 = sent.checkout is not None or self._task.HasField("folders")
-        return sent_list.FORMAT if is_cluster_of_0_6 else 1
-
     def _has_turn(self, listed: SentList) -> bool:
         """Say whether the folder is to have this task's files. A task that only restarts must not undo a deploy."""
         if not listed.release:
             return True
         if self._task.HasField("folders"):
             return folder_of_mount(self._mount) not in self._task.folders.withheld
-        # The manager gives no orders before cluster version 0.6, nor before it has heard of the first write.
+        # The manager gives no orders before it has heard of the first write.
         if listed.release == self._release:
             return True
         if self._service in listed.services:
@@ -161,7 +156,7 @@ class _Volume:
             else:
                 left.unlink()
         filled_ns = (time.time_ns() - _AGE_NS) // 10**9 * 10**9
-        listed = SentList(self._format(sent), self._release, self._task.spec_version.index)
+        listed = SentList(self._release, self._task.spec_version.index)
         listed.ignores_caches = not sent.facts.path
         for path, entry in sent.entries.items():
             record = Record(entry_digest(path, entry), entry.mode, entry.modified_ns or filled_ns, entry.git)

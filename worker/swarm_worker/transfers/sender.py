@@ -3,7 +3,6 @@
 import asyncio
 import secrets
 import time
-import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -67,7 +66,7 @@ class Sender:
             async for data in pieces:
                 await self._pace(len(data))
                 self._offered(request)
-                yield TransferChunk(data=data, crc32=0 if request.omit_crc32 else zlib.crc32(data))
+                yield TransferChunk(data=data)
 
     def _offered(self, request: ReadTransferRequest) -> Read:
         read = self._offers.get((request.reader_id, request.ticket))

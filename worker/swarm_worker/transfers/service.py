@@ -50,9 +50,7 @@ class Transfers(Sender):
         CallError: the sender refuses, or no way led to it for `RETRY_FOR_S`.
         """
         reuse_large_buffers()
-        request = ReadTransferRequest(
-            node_id=source.node_id, ticket=source.ticket, part=part, offset=offset, omit_crc32=True
-        )
+        request = ReadTransferRequest(node_id=source.node_id, ticket=source.ticket, part=part, offset=offset)
         give_up_at = None
         for channel in self._channels_to(source):
             try:

@@ -3,9 +3,9 @@
 While no container has written there, the list lies next to the volume's files. Then it moves among them, so that moves
 and backups carry it. It has only digests, because a web server may hand it out.
 
-It is one JSON object with the fields of `SentList`. In format 2, each of its `files` is the array of a `Record`.
-Format 1 is that of release 0.5: it has no key `format`, a file is `[digest, uid, gid, mode]`, all files have the time
-`filled_ns`, and `yielded` names the written ones. A node writes format 1 until the cluster cannot go back to 0.5.
+It is one JSON object with its `format` and the fields of `SentList`. Each of its `files` is the array of a `Record`.
+Format 1 is only read: it has no key `format`, a file is `[digest, uid, gid, mode]`, all files have the time
+`filled_ns`, and `yielded` names the written ones.
 """
 
 import json
@@ -48,7 +48,6 @@ class Overwrite(NamedTuple):
 class SentList:
     """Paths and names of services are given as their `key_of`."""
 
-    format: int = 1
     release: str = ""  #: the digest of the files; empty until all have arrived
     version: int = 0  #: of the spec that brought them
     files: dict[str, Record] = field(default_factory=dict)
@@ -56,7 +55,7 @@ class SentList:
     mount_points: list[str] = field(default_factory=list)  #: empty files that the node has made; with a key, folders
     services: dict[str, str] = field(default_factory=dict)  #: the release with which each one last started
     is_loaded: bool = False  #: a dump went into the empty volume, and `files` has what the image had made
-    ignores_caches: bool = False  #: a client of 0.5 sent the files, and its services spread although they write caches
+    ignores_caches: bool = False  #: the archive names no checkout, and its services spread although they write caches
     overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
     last_overwrite: Overwrite = field(default_factory=lambda: Overwrite("", "", {}))
     uploads: dict[str, list[str]] = field(default_factory=dict)  #: the ids of those that have replaced each path
@@ -97,7 +96,7 @@ def write_list(folder: Path, sent: SentList, *, is_inside: bool) -> None:
     """Store the list as a whole."""
     partial = folder.with_name(f"{LIST_NAME}.new")  # out of every container's reach
     with partial.open("w") as file:
-        file.write(json.dumps(vars(sent) if sent.format == FORMAT else _in_format_1(sent)))
+        file.write(json.dumps({"format": FORMAT, **vars(sent)}))
         os.fchmod(file.fileno(), 0o644)
         file.flush()
         os.fsync(file.fileno())
@@ -112,7 +111,6 @@ def _decoded(stored: dict[str, Any]) -> SentList:
         raise LaterFormatError(f"its {LIST_NAME} has the format {number} of a later release; upgrade this node")
     release, place, overwritten = stored.get("last_overwrite", ("", "", {}))
     return SentList(
-        format=number,
         release=str(stored["release"]),
         version=int(stored["version"]),
         files=_records(stored["files"]) if number == FORMAT else _records_of_format_1(stored),
@@ -139,20 +137,6 @@ def _records_of_format_1(stored: dict[str, Any]) -> dict[str, Record]:
     return {
         key: Record(str(digest), int(mode), filled_ns, is_written=key in written)
         for key, (digest, _uid, _gid, mode) in stored["files"].items()
-    }
-
-
-def _in_format_1(sent: SentList) -> dict[str, Any]:
-    """Owners are not known any more. Release 0.5 then gives a changed file the owner that was sent."""
-    return {
-        "release": sent.release,
-        "version": sent.version,
-        "filled_ns": max((record.modified_ns for record in sent.files.values()), default=0),
-        "files": {key: [file.copied_back or file.digest, -1, -1, file.mode] for key, file in sent.files.items()},
-        "yielded": [key for key, record in sent.files.items() if record.is_written],
-        "mount_points": sent.mount_points,
-        "services": sent.services,
-        "is_loaded": sent.is_loaded,
     }
 
 

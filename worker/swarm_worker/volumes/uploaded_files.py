@@ -486,8 +486,7 @@ def _read_note(note: Path) -> _Exchange | None:
 
 
 def _encoded(exchange: _Exchange) -> bytes:
-    """Release 0.6 reads no note that has `moves`."""
-    return json.dumps({name: value for name, value in vars(exchange).items() if name != "moves" or value}).encode()
+    return json.dumps(vars(exchange)).encode()
 
 
 def _without(stamps: Stamps, places: Collection[str]) -> Stamps:

@@ -7,10 +7,8 @@ from swarm_api.control_pb2 import (
     DeployStackResponse,
     UpdateServiceResponse,
 )
-from swarm_api.features import feature_refusal
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.standalone_pb2 import ContainerChange
 from swarm_api.store_pb2 import ChangeSet
 
@@ -29,9 +27,6 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
     for change in change_set.changes:
         if change.kind == SERVICE.number and not change.object.service.pending_delete:
             for attachment in change.object.service.spec.task.networks:
-                # The field is older than its effect, so the table of new features cannot have it.
-                if attachment.addresses and (version := cluster_version(view.cluster)) < Release(0, 3):
-                    raise RefusedError(feature_refusal("A fixed address", version))
                 joining.setdefault(attachment.target, []).append(change.object.service)
     if not joining:
         return

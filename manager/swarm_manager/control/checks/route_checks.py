@@ -7,7 +7,6 @@ may move a host name from one service to another.
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import CreateServiceResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import CLUSTER, SERVICE, name_of
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing._auth_address import parse_auth_address
 from swarm_api.routing.hosts import wildcard_of
 from swarm_api.routing.labels import has_router_labels
@@ -58,9 +57,7 @@ def _may_add_routes(change: Change) -> bool:
 
 
 def _let_routes_add_to_labels(view: View, change_set: ChangeSet) -> None:
-    """In 0.3 routes replaced labels, which may have gone stale since. So only new or changed routes add to them."""
-    if cluster_version(view.cluster) < Release(0, 4):
-        return
+    """Let only new or changed routes add to labels: beside a stored route that replaces them, they may be stale."""
     for change in change_set.changes:
         old, new = view.services.get(change.id), change.object.service
         if not (new.spec.routes and has_router_labels(new.spec)):

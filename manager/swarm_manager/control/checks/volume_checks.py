@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from swarm_api.kinds import NODE, VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.spec.templates import as_pattern
@@ -38,7 +37,7 @@ def unknown_volumes(view: View, names: Collection[str]) -> list[str]:
     The answer tells nothing about a volume that the caller may not use: its mount is refused elsewhere.
     """
     unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
-    if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
+    if not unrecorded:
         return []
     is_named = named_by_services(view)
     return [name for name in unrecorded if grants(view).may("use", VOLUME.noun, name) and not is_named(name)]
@@ -102,8 +101,6 @@ def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
     recorded = restore_recorded(view, volume, copy)
     from_file = restore_command(view, volume, copy, tasks_of_copy(view, volume, copy))
     cli = recorded or f"restore a backup with '{from_file}'"
-    if cluster_version(view.cluster) < Release(0, 3):
-        cli = f"stop its services, run 'swarm-cli volume rm --force {name}', and {cli}"
     if copy.node_id not in view.nodes:
         cause = f"Node {place}, which had the data of {name}, was removed"
     elif has_left(view.nodes[copy.node_id]):

@@ -2,16 +2,12 @@
 
 import base64
 
-import grpc
-from swarm_api.control_pb2 import CreateSecretRequest, UpdateSecretRequest
 from swarm_api.images.registry_logins import own_login
 from swarm_api.specs_pb2 import SecretSpec, ServiceSpec
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.rpcs import CONTROL
 from swarm_manager.http.docker.translate.fields import Fields, parse_json
-from swarm_manager.rpc.status import StatusError
 
 
 def read_login(call: Call, spec: ServiceSpec) -> tuple[SecretSpec | None, list[str]]:
@@ -30,13 +26,3 @@ def registry_auth(call: Call) -> Fields:
     except ValueError as error:
         raise BadRequestError("The header X-Registry-Auth must be JSON in base64") from error
     return Fields(parse_json(text or b"{}", "The header X-Registry-Auth"), "X-Registry-Auth")
-
-
-async def store_login(call: Call, login: SecretSpec) -> None:
-    """Create or update the secret, for a leader of 0.3, which ignores a login that comes with a service."""
-    try:
-        await call.ask(CONTROL.CreateSecret, CreateSecretRequest(spec=login))
-    except StatusError as error:
-        if error.code is not grpc.StatusCode.ALREADY_EXISTS:
-            raise
-        await call.ask(CONTROL.UpdateSecret, UpdateSecretRequest(id=login.annotations.name, spec=login))

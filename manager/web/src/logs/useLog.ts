@@ -24,9 +24,7 @@ const LOADING: LogState = { lines: [], problems: [], isLoading: true, isOver: fa
 /** Follow logs, and keep their latest lines. With `search`, keep the latest that match, from the logs' beginning. */
 export function useLog(choice: LogChoice, search: string): LogState {
   const [state, setState] = useState(LOADING);
-  // Until an upgrade is finalized the manager refuses patterns, and all lines are searched here.
-  const [isGrepRefused, setGrepRefused] = useState(false);
-  const grep = isGrepRefused ? "" : grepOf(choice, search);
+  const grep = grepOf(choice, search);
   useEffect(() => {
     const reader = new LogReader(choice, { follow: true, grep, pastLines: search && !grep ? undefined : MAX_LINES });
     let lines: LogLine[] = [];
@@ -40,7 +38,6 @@ export function useLog(choice: LogChoice, search: string): LogState {
       setState({ lines, error, problems: reader.problems(), isLoading: reader.isLoading, isOver: reader.isOver });
     }
     function showSoon(failure?: ApiError): void {
-      if (grep && failure?.code === "FAILED_PRECONDITION") setGrepRefused(true);
       error = failure;
       timer ??= setTimeout(show, BATCH_MS);
     }

@@ -237,7 +237,7 @@ class ZonesParser:
         self._known: dict[str, NetworkZone] = {}  # the zones of the last file, by their line
 
     def parse(self, text: str) -> dict[str, Any]:
-        """Return the document for `Zones.from_json`. A worker of 0.6 writes one line, which is parsed as a whole."""
+        """Return the document for `Zones.from_json`."""
         lines = text.split("\n")
         frame, zones = lines[::2], lines[1::2]
         document: dict[str, Any] = json.loads("null".join(frame))

@@ -99,8 +99,7 @@ async def connect_container(call: Call) -> Response:
     joined = attachment(network.id, endpoint)
     notes = notes_after_connect(spec_of(container), network, endpoint, joined)
     request = UpdateContainerRequest(container=container.id, connect=joined, client_data=notes)
-    # Compose repeats the links for each network, and a cluster at version 0.3 refuses a request that adds any.
-    linked = spec_of(container).container.dns_config.aliases
+    linked = spec_of(container).container.dns_config.aliases  # compose repeats the links for each network
     for alias, name in link_aliases(endpoint).items():
         if linked.get(alias) != name:
             request.dns_aliases[alias] = name

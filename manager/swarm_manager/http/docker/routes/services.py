@@ -16,7 +16,7 @@ from swarm_manager.http.docker.answers import Response, empty_answer, json_answe
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
-from swarm_manager.http.docker.service_logins import read_login, store_login
+from swarm_manager.http.docker.service_logins import read_login
 from swarm_manager.http.docker.swarm_lookups import (
     based_on,
     conflicts_out_of_sequence,
@@ -67,8 +67,6 @@ async def create_service(call: Call) -> Response:
     login, warnings = read_login(call, spec)
     request = CreateServiceRequest(spec=spec, request_id=new_id(), registry_login=login)
     created = await call.ask(CONTROL.CreateService, request)
-    if login is not None and not created.login_stored:
-        await store_login(call, login)
     warnings += [*body.warnings(), *created.warnings]
     return json_answer({"ID": created.service.id, "Warnings": warnings}, HTTPStatus.CREATED)
 
@@ -96,8 +94,6 @@ async def update_service(call: Call) -> Response:
         request.registry_login.CopyFrom(login)
     with conflicts_out_of_sequence():
         updated = await call.ask(CONTROL.UpdateService, request)
-    if login is not None and not updated.login_stored:
-        await store_login(call, login)
     return json_answer({"Warnings": [*warnings, *ignored, *updated.warnings]})
 
 

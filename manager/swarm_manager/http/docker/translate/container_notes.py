@@ -31,11 +31,6 @@ class Notes:
     image: Json = field(default_factory=dict)  # of the image's `Config`
     endpoints: dict[str, Json] = field(default_factory=dict)  # by the network's name or id, as it was written
 
-    @property
-    def is_of_0_3(self) -> bool:
-        """Whether release 0.3 created the container. Later ones always note `Mounts`."""
-        return bool(self.config) and "Mounts" not in self.host
-
     def text(self) -> str:
         """Return them as they are stored."""
         parts = {"Config": self.config, "HostConfig": self.host, "Image": self.image, "Endpoints": self.endpoints}

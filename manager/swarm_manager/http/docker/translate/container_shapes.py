@@ -83,9 +83,3 @@ ENDPOINT: Shape = {
     "DriverOpts": Map(str),
     "GwPriority": int,
 }
-#: The fields that release 0.3 showed as empty, and never as null, with their types. Its containers still do.
-EMPTY_CONFIG_OF_0_3: dict[str, type] = {"Env": list, "ExposedPorts": dict, "Volumes": dict}
-EMPTY_HOST_CONFIG_OF_0_3: dict[str, type] = {
-    **_each(list, "CapAdd CapDrop SecurityOpt DeviceCgroupRules GroupAdd ExtraHosts Dns DnsSearch DnsOptions"),
-    "PortBindings": dict,
-}

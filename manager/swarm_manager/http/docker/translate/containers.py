@@ -15,7 +15,7 @@ from swarm_manager.http.docker.translate.container_mounts import mount_json, mou
 from swarm_manager.http.docker.translate.container_networks import bindings_json, ports_json, split_link
 from swarm_manager.http.docker.translate.container_notes import Notes, notes_of
 from swarm_manager.http.docker.translate.container_settings import bind_options, written_config, written_host_config
-from swarm_manager.http.docker.translate.container_shapes import CONFIG, EMPTY_CONFIG_OF_0_3, EMPTY_HOST_CONFIG_OF_0_3
+from swarm_manager.http.docker.translate.container_shapes import CONFIG
 from swarm_manager.http.docker.translate.container_state import STATES, state_json, status_text
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.shapes import shaped
@@ -116,8 +116,7 @@ def _config_json(container: ClusterContainer, notes: Notes) -> Json:
     if not config["Hostname"]:
         is_on_host = any(wanted.target == "host" for wanted in spec.networks)
         config["Hostname"] = container.node_name if is_on_host else container.id[:12]
-    shown = {**shaped(CONFIG, config), "Labels": labels_of(container)}
-    return _filled(shown, EMPTY_CONFIG_OF_0_3) if notes.is_of_0_3 else shown
+    return {**shaped(CONFIG, config), "Labels": labels_of(container)}
 
 
 def _host_config_json(container: ClusterContainer, notes: Notes) -> Json:
@@ -126,12 +125,7 @@ def _host_config_json(container: ClusterContainer, notes: Notes) -> Json:
     host["Links"] = [f"/{name}:/{container.name}/{alias}" for name, alias in links] or None
     if not notes.config:  # it was not created through this API
         host["PortBindings"] = bindings_json(container.ports)
-    return _filled(host, EMPTY_HOST_CONFIG_OF_0_3) if notes.is_of_0_3 else host
-
-
-def _filled(shown: Json, types: Mapping[str, type]) -> Json:
-    """Return the settings with an empty value in each of these fields that is null or missing."""
-    return shown | {name: empty() for name, empty in types.items() if shown.get(name) is None}
+    return host
 
 
 def _network_mode(spec: TaskSpec, notes: Notes, endpoints: Json) -> str:

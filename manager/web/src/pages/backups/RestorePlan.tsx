@@ -32,15 +32,11 @@ function Plan({ plan, onAccept }: { plan: RestoreBackupsResponse; onAccept: () =
         </Notice>
       )}
       {plan.warnings.length > 0 && <Notice tone="warning">{plan.warnings.join("\n")}</Notice>}
-      {plan.planId ? (
-        <div class="row">
-          <Button kind="primary" onClick={onAccept}>
-            Restore…
-          </Button>
-        </div>
-      ) : (
-        <Notice tone="warning">The leader runs an earlier release, so only the command line can restore.</Notice>
-      )}
+      <div class="row">
+        <Button kind="primary" onClick={onAccept}>
+          Restore…
+        </Button>
+      </div>
     </>
   );
 }

@@ -91,7 +91,7 @@ function useVerdicts(ids: string[], version: bigint) {
         { services: ids, seenDigest, sinceVersion: version || since.current },
         signal,
       );
-      since.current ||= data.version; // a leader of 0.4 gives a write no version
+      since.current ||= data.version; // a deploy that changes nothing has no version
       seenDigest = data.digest;
       show({ data });
     }
