@@ -3982,8 +3982,8 @@ class DeployStackRequest(_message.Message):
     """return the changes without making them"""
     request_id: _builtins.str
     allow_mount_changes: _builtins.bool
-    """Whether to go on when a service would lose sight of data, or a volume would ignore changed settings. If it is unset,
-    as by clients before 0.3, a deploy of specs goes on, and one of a compose text does not.
+    """Whether to go on when a service would lose sight of data, or a volume would ignore changed settings. Unset means
+    false, except in a rollback, and for specs while the cluster's version is 0.7: these go on.
     Such changes are in the `warnings`; a dry run is never refused for them.
     """
     skip_absent_dependencies: _builtins.bool

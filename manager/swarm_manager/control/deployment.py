@@ -104,7 +104,7 @@ class Deployment:
         self._before = snapshot
         self._txn = Transaction(snapshot)  # the snapshot with the changes so far
         self._changes = changes
-        self._mounts = MountReview(snapshot, request, survey, keeps_files=not restores)
+        self._mounts = MountReview(snapshot, request, survey, is_rollback=bool(restores))
         self._request = self._mounts.request
         if self._request.folder_mounts:
             check_spec(self._request)

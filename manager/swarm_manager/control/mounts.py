@@ -10,6 +10,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Remedy
@@ -59,31 +60,33 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 _MAX_IN_REFUSAL = 3  # sentences: the status of a call has little room
 _MAX_IN_REPLY = 100  # sentences of each kind: the reply is part of the commit
-_CONSENT = "if that is intended, add --allow-mount-changes, which deletes no data."
-WOULD_BE_REFUSED = f"This deploy would be refused; {_CONSENT}"
+_ADD_FLAG = "if that is intended, add --allow-mount-changes, which deletes no data."
+_SET_FIELD = "if that is intended, set allow_mount_changes to true, which deletes no data."
+WOULD_BE_REFUSED = "This deploy would be refused; "
 
 
 class MountReview:
     """What only a whole compose file tells about mounts.  Deploy its `request`, and then ask for the `terms`."""
 
     def __init__(
-        self, before: View, request: DeployStackRequest, survey: Survey | None, *, keeps_files: bool = True
+        self, before: View, request: DeployStackRequest, survey: Survey | None, *, is_rollback: bool = False
     ) -> None:
         """Without a `survey`, folders keep the places that they have."""
         self._before, self._survey = before, survey
         self._findings = Findings()
+        self._needs_consent = needs_consent(before, request, is_rollback=is_rollback)
         self._had = _services_of_stack(before, request.name)
         self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
         self.files = Draft(before, request, self._latest, self._findings)
-        if keeps_files:
+        if not is_rollback:
             with _refusing():
                 release_files(self.files, survey or {})
         request = with_writable_folders(before, self.files.request, self._latest, self._findings)
-        request = with_kept_files(before, request, self._latest, self._findings) if keeps_files else request
-        request = with_kept_folders(before, request, self._findings)
+        request = request if is_rollback else with_kept_files(before, request, self._latest, self._findings)
+        request = with_kept_folders(before, request, self._findings) if self._needs_consent else request
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
         keep_order(self.files, self.request)
-        if keeps_files:
+        if not is_rollback:
             with _refusing():
                 require_inner_mounts(self.request)
             self._findings.objections += covered_files(self.files, self.request)
@@ -104,7 +107,7 @@ class MountReview:
         findings.objections += second_writers(self._before, request, members)
         return MountTerms(
             survey=self._survey,
-            needs_consent=needs_consent(request),
+            needs_consent=self._needs_consent,
             is_dry_run=request.dry_run,
             deployed=services,
             earlier=self._latest,
@@ -220,9 +223,10 @@ def _answer(terms: MountTerms, reply: Message) -> None:
     if isinstance(reply, DeployStackResponse):
         reply.held_back.extend(_distinct(findings.held_back))
     if objections and terms.needs_consent:
+        advice = _SET_FIELD if terms.is_consent_unset else _ADD_FLAG
         if not terms.is_dry_run:
-            raise _refusal(objections)
-        objections.append(WOULD_BE_REFUSED)
+            raise _refusal(objections, advice)
+        objections.append(WOULD_BE_REFUSED + advice)
     warnings = getattr(reply, "warnings", [])
     warnings.extend([*_distinct(findings.warnings), *objections])
     notes = [*findings.notes, *findings.reminders] if terms.is_dry_run else findings.notes
@@ -274,15 +278,17 @@ def _objections(view: View, service: Service, terms: MountTerms) -> list[str]:
     ]
 
 
-def needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:
-    """Say whether objections refuse the request. Clients before 0.3 leave the field unset, and could never consent."""
-    return request.HasField("allow_mount_changes") and not request.allow_mount_changes
+def needs_consent(view: View, request: DeployStackRequest | UpdateServiceRequest, *, is_rollback: bool = False) -> bool:
+    """Say whether objections refuse the request. A rollback is refused only if its caller asks for that."""
+    if request.HasField("allow_mount_changes"):
+        return not request.allow_mount_changes
+    return not is_rollback and cluster_version(view.cluster) >= Release(0, 8)
 
 
-def _refusal(objections: Sequence[str]) -> RefusedError:
+def _refusal(objections: Sequence[str], advice: str) -> RefusedError:
     remedy = Remedy(
         action="If that is intended, allow the changes of mounts; no data are deleted.",
-        cli=_CONSENT,
+        cli=advice,
         rpc=method(),
         field="allow_mount_changes",
     )

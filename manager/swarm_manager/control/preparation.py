@@ -39,9 +39,9 @@ class Prepared(Generic[R]):
     surveyed: View | None = None  # the state before they were asked
     found_data: dict[tuple[str, str], FoundData] = field(default_factory=dict)  # for a move; by node id and name
 
-    def mount_terms(self, *, needs_consent: bool = False) -> MountTerms:
+    def mount_terms(self) -> MountTerms:
         """Return what the admission needs of these facts."""
-        return MountTerms(self.mount_survey, self.surveyed, needs_consent)
+        return MountTerms(self.mount_survey, self.surveyed)
 
 
 #: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission

@@ -157,7 +157,10 @@ class ServiceRpcs(PreparingServicer):
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
                 changed = retried_if_corrected(snapshot, service, changed, at)
             changed = accepting_rollback(snapshot, changed)
-            changes.mounts = prepared.mount_terms(needs_consent=needs_consent(request))
+            changes.mounts = prepared.mount_terms()
+            if request.command == request.COMMAND_CHANGE:
+                changes.mounts.needs_consent = needs_consent(snapshot, request, is_rollback=request.rollback)
+                changes.mounts.is_consent_unset = not request.HasField("allow_mount_changes")
             warnings = [*prepared.warnings, *about_count, *backup_warnings(snapshot, changed.spec)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])

@@ -28,8 +28,9 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
     after, outcome = apply(before, before.index + 1, change_set)
     if isinstance(outcome, Conflict):
         raise RefusedError(outcome.reason)
-    about_consent = {*response.objections, WOULD_BE_REFUSED}
-    response.remarks.extend(remark_of(warning) for warning in response.warnings if warning not in about_consent)
+    for warning in response.warnings:
+        if warning not in response.objections and not warning.startswith(WOULD_BE_REFUSED):
+            response.remarks.append(remark_of(warning))
     if (stack := before.stacks.get(response.stack_id)) is not None:
         response.stack_version = deployed_version(stack)
     changed = {change.id for change in change_set.changes if change.kind == SERVICE.number}

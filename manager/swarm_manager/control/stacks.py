@@ -113,6 +113,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             else:
                 response = run(changes)
             follow_checks.refuse_takeover(snapshot, response.changes)
+            changes.mounts.is_consent_unset = not request.HasField("allow_mount_changes")
             hold_for_missing_images(snapshot, written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
             response.held_back.extend(prepared.held_back)

@@ -136,4 +136,5 @@ def _period_s(request: WatchUsageRequest) -> float:
 
 def _has_container(view: View, task: Task) -> bool:
     has_one = TaskState.TASK_STATE_STARTING <= task.status.state <= TaskState.TASK_STATE_RUNNING
-    return has_one and bool(task.node_id) and (is_wanted(task) or not view.node_is_gone(task.node_id))
+    is_missed = is_wanted(task) and bool(task.slot)  # a global service does without a node that is gone
+    return has_one and bool(task.node_id) and (is_missed or not view.node_is_gone(task.node_id))

@@ -49,7 +49,7 @@ def from_text(
     for folder in loaded.sent_folders:
         folder.listing.checkout.is_edit = request.compose.keep_deployed
     loaded.used_variables.CopyFrom(edit.with_kept_variables(used_variables(project)))
-    loaded.allow_mount_changes = request.allow_mount_changes  # unset would mean a client that cannot consent
+    loaded.allow_mount_changes = request.allow_mount_changes  # unset only warns while the cluster's version is 0.7
     for build in conversion.builds:  # so that the service keeps an image that was built for it earlier
         loaded.builds.add(service=build.service, may_pull=build.is_named and not build.is_forced)
     if found := problems(loaded):

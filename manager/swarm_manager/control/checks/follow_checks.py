@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.mounts import needs_consent
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, describe_refusal, newly_missing
 from swarm_manager.core.follows.status import resumption
@@ -50,8 +51,7 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
         return
     if request.name != name_of(follow):
         raise DeniedError(f"The follow of {name_of(follow)} may deploy only that stack.")
-    consents = request.allow_mount_changes or not request.HasField("allow_mount_changes")
-    if consents or request.prune or request.recreate:
+    if not needs_consent(view, request) or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
     if missing := describe_refusal(request.name, newly_missing(view, follow, request)):
         raise RefusedError(

@@ -36,6 +36,7 @@ class MountTerms:
     survey: Survey | None = None  #: None: no node was asked
     surveyed: View | None = None  #: the state before the nodes were asked
     needs_consent: bool = False  #: objections refuse the write; otherwise they are warnings
+    is_consent_unset: bool = False  #: so the caller is a program: the command line always sets it
     is_dry_run: bool = False
     deployed: list[Service] | None = None  #: all services of a deploy, unchanged ones too
     earlier: Mapping[str, ContainerSpec] = field(default_factory=dict)  #: what removed services mounted, by name

@@ -22,8 +22,6 @@ from swarm_manager.core.state.snapshot import View
 
 def with_kept_folders(view: View, request: DeployStackRequest, findings: Findings) -> DeployStackRequest:
     """Return the request without the volumes that would replace such folders, and warn of each."""
-    if request.allow_mount_changes or not request.HasField("allow_mount_changes"):
-        return request
     kept = copy_of(request)
     left_out: set[tuple[str, str]] = set()
     for spec in kept.services:

@@ -363,7 +363,6 @@ async def test_a_suspension_that_commits_first_keeps_out_a_deploy_that_was_decid
         ("DeployStack", deploy_of("9", prune=True)),
         ("DeployStack", deploy_of("9", recreate=["shop_web"])),
         ("DeployStack", deploy_of("9", allow_mount_changes=True)),
-        ("DeployStack", deploy_of("9", allow_mount_changes=None)),
         ("NoteImage", NoteImageRequest(service="blog_web", image="web", digest="sha256:" + "0" * 64)),
     ],
 )

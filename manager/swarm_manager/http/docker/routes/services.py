@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.mount_consent import CONSENT_LABEL, naming_consent_label, take_consent
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
 from swarm_manager.http.docker.service_logins import read_login
@@ -64,6 +65,7 @@ async def create_service(call: Call) -> Response:
     """Create a service."""
     spec = read_service_spec(body := await call.body())
     spec.annotations.name = spec.annotations.name or f"service-{short_id(new_id())}"
+    take_consent(spec)
     login, warnings = read_login(call, spec)
     request = CreateServiceRequest(spec=spec, request_id=new_id(), registry_login=login)
     created = await call.ask(CONTROL.CreateService, request)
@@ -75,7 +77,7 @@ async def create_service(call: Call) -> Response:
     "/services/{id}/update",
     differs="Keeps the settings that Docker lacks, such as routes. Sending back the default `FailureAction` does not "
     "count as naming `pause`, nor a restart `Delay` of 5 s as setting one. A job runs again only if its "
-    "containers change.",
+    f"containers change. A change that would hide data needs the label `{CONSENT_LABEL}=true`, which is not stored.",
 )
 async def update_service(call: Call) -> Response:
     """Give a service another spec, or its previous one."""
@@ -86,13 +88,15 @@ async def update_service(call: Call) -> Response:
             request.rollback, spec, ignored = True, service.spec, []
         case "none":
             spec, ignored = read_service_spec(body, service.spec), body.warnings()
+            if take_consent(spec):
+                request.allow_mount_changes = True
             request.spec.CopyFrom(spec)
         case _:
             raise BadRequestError("The parameter 'rollback' must be previous or none")
     login, warnings = read_login(call, spec)
     if login is not None:
         request.registry_login.CopyFrom(login)
-    with conflicts_out_of_sequence():
+    with conflicts_out_of_sequence(), naming_consent_label():
         updated = await call.ask(CONTROL.UpdateService, request)
     return json_answer({"Warnings": [*warnings, *ignored, *updated.warnings]})
 
