@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 import click
-from swarm_api.control_pb2 import PreviewNodeChangesRequest, PreviewNodeChangesResponse
+from swarm_api.control_pb2 import PreviewNodeChangesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.specs_pb2 import NodeSpec
@@ -53,8 +53,6 @@ def drain_nodes(
 ) -> None:
     """Drain nodes.  If `moves_volumes` is None, a user at a terminal is asked."""
     client = session.client
-    if moves_volumes:
-        client.connection.refuse_new_feature(PreviewNodeChangesRequest())
     for name in names:
         require(client, "update", "node", node_name(client.nodes.get(name)))
     preview = client.node_changes.preview_edit(names, set_drain)

@@ -56,8 +56,6 @@ def down(
     stack = loaded.name if loaded else project.stack()
     if with_dependents:
         services = _with_dependents(stack, services)
-    if detach and with_volumes:
-        session.client.connection.refuse_new_feature(RemoveStackRequest(remove_volumes=True))
     request = RemoveStackRequest(
         id=stack,
         services=(name_in_stack(stack, short) for short in services),

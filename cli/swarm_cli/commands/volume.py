@@ -14,7 +14,6 @@ from swarm_api.client.errors import DeniedError, RequestError, StreamBrokenError
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
-from swarm_api.releases import Release
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, write_archive
 from swarm_api.types_pb2 import Annotations
@@ -106,12 +105,9 @@ def list_(filters: dict[str, list[str]], size: bool) -> None:
 
 
 def _services() -> dict[str, Sequence[str]] | None:
-    """Return the services that use each volume; None if the cluster or the user's role does not tell."""
-    client = current().client
-    if not client.connection.has_version(Release(0, 3)):
-        return None
+    """Return the services that use each volume; None if the user's role does not tell."""
     try:
-        return client.volumes.services()
+        return current().client.volumes.services()
     except DeniedError:
         return None
 
@@ -264,7 +260,6 @@ def restore(name: str, file: IO[bytes], node: str, source: str, force: bool) -> 
     client, chunks = current().client, with_progress(read_archive(file), "Sent", VolumeChunk.ByteSize)
     try:
         first = next(chunks)  # a file that is not a backup creates no volume
-        client.volumes.place(name, node)
         request = RestoreVolumeRequest(volume=name, node=node, source=source, replace=force)
         for warning in client.volumes.restore(request, chain([first], chunks)):
             warn(warning)

@@ -57,14 +57,12 @@ class RollingUpgrade:
     def run(self, plan: Plan) -> None:
         """Run the plan; it stops at the first node that does not come back."""
         self._check_upgraded()
-        if not plan.stages:  # an earlier command may have been killed after its last node
-            self.manager.ask(lambda client: client.upgrade.restore_settings())
+        if not plan.stages:
             return
         self._inventory.save()
         if self.manager.ask(lambda client: client.cluster().spec.autolock):
             self._unlock_key = self.manager.ask(lambda client: client.unlock_key())
-        with self.manager.ask(lambda client: client.upgrade).tolerating_restarts():
-            plan.run()
+        plan.run()
 
     def _check_upgraded(self) -> None:
         """A node at which an earlier run stopped may have the version, and so be in no plan, and still not work."""

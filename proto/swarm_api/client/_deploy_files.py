@@ -11,7 +11,6 @@ from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.client.pinning import call_pinning
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, SendFilePiecesRequest
-from swarm_api.releases import Release
 from swarm_api.spec._outlines import PIECE_BYTES, digest_of, outline_of, pieces_of
 from swarm_api.spec.archives import PART_BYTES, archives_of
 from swarm_api.specs_pb2 import ConfigSpec
@@ -31,7 +30,7 @@ def send_deploy(
 ) -> DeployStackResponse:
     """Return the managers' answer to a deploy.  This takes the files out of the request."""
     files_bytes = sum(len(config.data) for config in request.configs)
-    pieces = _take_pieces(request) if files_bytes > _SMALL_BYTES and connection.has_version(Release(0, 6)) else {}
+    pieces = _take_pieces(request) if files_bytes > _SMALL_BYTES else {}
     for sent_rounds in range(_MAX_ROUNDS):
         response: DeployStackResponse = call_pinning(connection, "DeployStack", request, is_slow=sent_rounds > 0)
         while response.unstored_bytes:

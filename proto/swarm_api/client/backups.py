@@ -15,7 +15,6 @@ from swarm_api.backups_pb2 import (
 from swarm_api.backups_pb2_grpc import BackupsStub
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection, answers_of
-from swarm_api.client.compat._verdicts import add_verdict
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.ids import new_id
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest, ReadBackupResponse
@@ -51,11 +50,7 @@ class Backups:
     def list(self, volumes: Sequence[str] = ()) -> ListBackupsResponse:
         """Return the backups of these volumes and folders, or of all."""
         request = ListBackupsRequest(volumes=volumes)
-        listed = self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
-        for status in listed.backups:
-            if not status.HasField("verdict"):
-                add_verdict(status)
-        return listed
+        return self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
 
     def run(self, volumes: Sequence[str] = (), *, target: str = "", ignore_budget: bool = False) -> RunBackupsResponse:
         """Start backups of these volumes and folders, or of all with a schedule, without waiting for them."""

@@ -22,6 +22,7 @@ def build_image(
     PreconditionError when the build fails, StreamBrokenError when the manager or the node is lost.
     """
     first = BuildImageRequest(start=start)
+    connection.refuse_old_cluster()
     connection.refuse_new_feature(first)
     agent_answers: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     raised: list[Exception] = []

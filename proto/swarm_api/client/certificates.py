@@ -6,9 +6,7 @@ from swarm_api import certificates_pb2 as api
 from swarm_api.certificates_pb2_grpc import CertificatesStub
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
-from swarm_api.releases import Release
 from swarm_api.route_certificates_pb2 import AcmeConfig
-from swarm_api.routing._acme_settings import with_kept
 
 _CA_BUDGET_S = 40.0
 
@@ -38,8 +36,6 @@ class Certificates:
         keep: Collection[str] = (),
     ) -> None:
         """Register with an ACME CA and replace the settings but for the fields in `keep`; None turns ACME off."""
-        if config is not None and keep and not self._connection.has_version(Release(0, 4)):
-            config, keep = with_kept(config, self.acme().config, keep), ()
         request = api.SetAcmeRequest(
             config=config, accept_terms=accept_terms, eab_kid=eab_kid, eab_key=eab_key, keep=keep, request_id=new_id()
         )

@@ -37,7 +37,6 @@ from swarm_api.client.errors import (
     REQUEST_ERRORS,
     CertificateRefusedError,
     ClientError,
-    DeniedError,
     FullError,
     NoManagerError,
     NotAManagerError,
@@ -55,10 +54,10 @@ from swarm_api.client.manager_channel import (
 )
 from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, probe
 from swarm_api.client.root_channel import OWN_MANAGER_IS_DOWN, RootChannel
-from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
+from swarm_api.control_pb2 import GetAccessRequest
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
-from swarm_api.releases import FIRST_VERSION, RELEASE, Release, cluster_version
+from swarm_api.releases import PREVIOUS_RELEASE, VERSION, Release
 from swarm_api.security.trust_digest import TRUSTED_CA
 from swarm_api.text._simulation import SIMULATED
 
@@ -73,6 +72,8 @@ _VERSION_MAX_AGE_S = 5.0  # how long a client may go on as before an upgrade was
 # A stream must notice that its manager lost power, or is frozen. A packet that is lost repeatedly takes seconds.
 _KEEPALIVE = keepalive(5, 8)
 _CONNECT_TIMEOUT_S = 2.0
+#: What it takes to reach a cluster that is too old, and to raise its version.
+_WRITES_TO_ANY_CLUSTER = ("IssueUserCertificateRequest", "FinalizeUpgradeRequest")
 
 _Request = TypeVar("_Request", bound=Message)
 _Response = TypeVar("_Response")
@@ -102,7 +103,10 @@ def refusal(error: grpc.RpcError) -> RequestError:
     text = error.details() or "The manager refused the request and did not say why; its log does."
     code = error.code()
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        text = f"The manager does not support this request; it runs another version of raftswarm ({text})."
+        text = (
+            f"The manager does not support this request; it runs another version of raftswarm ({text}): install the "
+            "client of the version that 'swarm-cli version' shows for it."
+        )
     refused = REQUEST_ERRORS.get(code.name, RequestError)(text)
     trailing: Any = error.trailing_metadata() or ()
     refused.detail = detail_in(trailing)
@@ -220,17 +224,10 @@ class ManagerConnection:
 
     def cluster_version(self) -> Release:
         """The release whose formats and features the cluster uses."""
-        try:
-            self._version = cluster_version(self.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster)
-        except DeniedError:  # GetAccess needs no permission; a manager of 0.2 leaves the version out
-            said = self.call(lambda stub: stub.GetAccess, GetAccessRequest()).cluster_version
-            self._version = Release.of(said or "0.2")
+        access = self.call(lambda stub: stub.GetAccess, GetAccessRequest())  # which needs no permission
+        self._version = Release.of(access.cluster_version)
         self._version_read_at = time.monotonic()
         return self._version
-
-    def is_finalized(self) -> bool:
-        """Whether the cluster takes this release's new requests. The answer is remembered, so ask freely."""
-        return self.has_version(RELEASE)
 
     def has_version(self, release: Release) -> bool:
         """Whether the cluster's version is at least this one. It only rises, so a yes is remembered for good."""
@@ -239,9 +236,18 @@ class ManagerConnection:
             return self._version >= release
         return self.cluster_version() >= release
 
+    def refuse_old_cluster(self) -> None:
+        """Raise PreconditionError in a cluster that would understand only a part of a change."""
+        if not self.has_version(PREVIOUS_RELEASE):
+            raise PreconditionError(
+                f"This cluster is at version {self._version}, which is too old for this client ({VERSION}) to change: "
+                f"use swarm-cli {PREVIOUS_RELEASE}, or upgrade all nodes to {PREVIOUS_RELEASE} and run 'swarm-cli "
+                "cluster finalize'."
+            )
+
     def refuse_new_feature(self, request: Message) -> None:
         """Raise PreconditionError when the request asks for what a manager of the previous release would ignore."""
-        if not new_feature(request, self._version or Release.of(FIRST_VERSION)):
+        if not new_feature(request, self._version or PREVIOUS_RELEASE):
             return
         cluster = self.cluster_version()  # it may have risen since it was read
         if feature := new_feature(request, cluster):
@@ -255,10 +261,12 @@ class ManagerConnection:
         attempt_s: float = _ATTEMPT_TIMEOUT_S,
         overtime_s: float = 0.0,
     ) -> _Response:
+        is_write = "request_id" in request.DESCRIPTOR.fields_by_name
+        if is_write and request.DESCRIPTOR.name not in _WRITES_TO_ANY_CLUSTER:
+            self.refuse_old_cluster()
         self.refuse_new_feature(request)
         if self._stale and "stale" in request.DESCRIPTOR.fields_by_name:
             setattr(request, "stale", True)  # noqa: B010 - a field that reading requests have
-        is_write = "request_id" in request.DESCRIPTOR.fields_by_name
         if budget_s is None:
             budget_s, self.first_budget_s = self.first_budget_s, self._budget_s
             budget_s = max(budget_s, self._least_budget_s)

@@ -68,7 +68,6 @@ from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Cluster, LimitedToken, OidcConfig, Service
 from swarm_api.oidc_pb2 import GetOidcRequest, GetOidcResponse, SetOidcRequest
 from swarm_api.oidc_pb2_grpc import OidcStub
-from swarm_api.releases import Release
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import Annotations, NodeRole
 
@@ -281,7 +280,7 @@ class Client:
         """The steps of an upgrade."""
         from swarm_api.client.upgrade import Upgrade
 
-        return Upgrade(self.connection, self.edit_cluster)
+        return Upgrade(self.connection)
 
     @classmethod
     def connect(
@@ -398,10 +397,6 @@ class Client:
             csr_pem=csr_pem, name=user, purpose=purpose, valid_for=valid_for, request_id=new_id()
         )
         return self.connection.call_on(lambda channel: CaStub(channel).IssueUserCertificate, request)
-
-    def admin_certificate(self, csr_pem: bytes, name: str) -> IssueUserCertificateResponse:
-        """Issue yourself a certificate for the context `name`; this is `user_certificate` as 0.1 has it."""
-        return self.user_certificate(csr_pem, "", f"context {name}")
 
     def set_password(self, user: str, password_hash: str) -> None:
         """Set a user's password by its hash (`swarm_api.security.password`); an empty one removes it."""
@@ -553,7 +548,6 @@ class Client:
         resume_from: int = 0,
         filter: Filter | None = None,  # noqa: A002 - the field's name in the API
         timeout_s: float = TIMEOUT_S,
-        patience_s: float | None = None,  # the name of `timeout_s` in 0.1
     ) -> "Watch":
         """Changes from now on, or after version `resume_from`, of these kinds (`service`, `task`, ...; none: all).
 
@@ -562,9 +556,7 @@ class Client:
         from swarm_api.client.watch import Watch
 
         connection = ManagerConnection(self._access.endpoints, budget_s=self._budget_s)
-        return Watch(
-            connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s, patience_s=patience_s
-        )
+        return Watch(connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s)
 
     @property
     def written_version(self) -> int:
@@ -601,10 +593,6 @@ class Client:
         ids = [service.id if isinstance(service, Service) else self.services.get(service).id for service in wanted]
         if not ids:
             return []
-        if not self.connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.convergence import ConvergenceWaiter
-
-            return ConvergenceWaiter(self.connection, self.connection, ids).wait(timeout_s, stable_s, on_progress)
         limit_s = math.inf if timeout_s is None else timeout_s
         answers = follow(self.connection, ids, limit_s, stable_s, since_version, until)
         answers = past_reported_rollbacks(answers, self._reported_rollbacks, may_skip=not since_version)
@@ -619,12 +607,9 @@ class Client:
 
         Raises NotConvergedError after `timeout_s` seconds, to which `after_grace` adds the services' grace periods.
         """
-        from swarm_api.client.compat.convergence import poll_stopping
         from swarm_api.client.waiting import follow, until_stopped
 
         if not service_ids:
             return []
         limit_s = math.inf if timeout_s is None else timeout_s
-        if self.connection.has_version(Release(0, 3)):
-            return until_stopped(follow(self.connection, service_ids, limit_s), limit_s, after_grace=after_grace)
-        return until_stopped(poll_stopping(self.connection, service_ids), limit_s, after_grace=after_grace)
+        return until_stopped(follow(self.connection, service_ids, limit_s), limit_s, after_grace=after_grace)

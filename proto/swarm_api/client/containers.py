@@ -38,7 +38,6 @@ from swarm_api.containers_pb2 import (
     WatchUsageRequest,
 )
 from swarm_api.containers_pb2_grpc import ContainersStub
-from swarm_api.releases import Release
 from swarm_api.streams.payloads import carrying
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
@@ -78,24 +77,22 @@ class Containers:
     def signal_services(self, services: Iterable[str], signal: str) -> list[SignaledTask]:
         """Send a signal to all running tasks of these services. Return the result for each task."""
         request = SignalServicesRequest(services=services, signal=signal)
-        return self._signal_services(request, lambda task_id: self.signal(task_id, signal))
+        return self._signal_services(request)
 
     def pause_services(self, services: Iterable[str], *, paused: bool = True) -> list[SignaledTask]:
         """Pause or unpause all running tasks of these services. Return the result for each task."""
         request = SignalServicesRequest(services=services, paused=paused)
-        return self._signal_services(request, lambda task_id: self.pause(task_id, paused=paused))
+        return self._signal_services(request)
 
-    def _signal_services(self, request: SignalServicesRequest, for_task: Callable[[str], None]) -> list[SignaledTask]:
+    def _signal_services(self, request: SignalServicesRequest) -> list[SignaledTask]:
         if not request.services:
             return []
-        if not self._connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.service_tasks import signal_services
-
-            return list(signal_services(self._connection, request, for_task))
+        self._connection.refuse_old_cluster()
         return list(answers_of(ContainersStub(self._connection.current_channel()).SignalServices(request)))
 
     def delete_volume_data(self, volume: str, node_id: str) -> None:
         """Delete what a node has under a volume's name; PreconditionError when a container there uses it."""
+        self._connection.refuse_old_cluster()
         self._call(lambda stub: stub.DeleteVolumeData, DeleteVolumeDataRequest(volume=volume, node_id=node_id))
 
     def exec(self, start: ExecStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
@@ -115,6 +112,7 @@ class Containers:
 
     def run(self, start: RunStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
         """Run a command in a task of its own, which is removed afterwards; otherwise as `exec`."""
+        self._connection.refuse_old_cluster()
         self._connection.refuse_new_feature(start)
         requests = chain([RunRequest(start=start)], (RunRequest(input=one) for one in inputs))
         return self._stream(lambda stub: stub.Run, requests)

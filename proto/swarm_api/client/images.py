@@ -10,7 +10,6 @@ import grpc
 from swarm_api.builds_pb2 import LocateBuildRequest, LocateBuildResponse, NoteImageRequest
 from swarm_api.builds_pb2_grpc import BuildsStub
 from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
-from swarm_api.client.compat import images as compat
 from swarm_api.ids import new_id
 from swarm_api.images_pb2 import (
     ImageOnNode,
@@ -25,7 +24,6 @@ from swarm_api.images_pb2 import (
     UploadImageResponse,
 )
 from swarm_api.images_pb2_grpc import ImagesStub
-from swarm_api.releases import Release
 
 if TYPE_CHECKING:
     from swarm_api.images.image_archive import SavedImage
@@ -46,8 +44,7 @@ class Images:
 
         If `image` names no node, the managers choose one, and `on_node` gets its name.
         """
-        if not image.node_id and not self._connection.has_version(Release(0, 3)):
-            image = ImageOnNode(node_id=compat.upload_node(self._connection), name=image.name)
+        self._connection.refuse_old_cluster()
         answers: queue.Queue[UploadImageResponse] = queue.Queue()
         first, sent_bytes = UploadImageRequest(image=image, manifest=saved.manifest()), 0
 
@@ -74,6 +71,7 @@ class Images:
         NotFoundError when none has it; with `from_manager`, when no manager's node has it.
         """
         request = SpreadImageRequest(name=name, id=image_id, from_manager=from_manager)
+        self._connection.refuse_old_cluster()
         self._connection.refuse_new_feature(request)
         yield from answers_of(self._stub().SpreadImage(request))
 
@@ -82,27 +80,22 @@ class Images:
 
         PreconditionError: a service or a container uses it; with `force`, stopped containers do not count.
         """
+        self._connection.refuse_old_cluster()
         request = RemoveImageRequest(image=image, force=force)
         self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, request)
 
     def remove_everywhere(self, request: RemoveImagesRequest) -> Sequence[ImageRemoval]:
         """Remove images from all nodes, and return what became of each. The managers go on if this program ends."""
-        if not self._connection.has_version(Release(0, 3)):
-            return list(compat.remove_images(self._connection, request))
+        self._connection.refuse_old_cluster()
         return list(answers_of(self._stub().RemoveImages(request)))
 
     def note(self, service: str, image: str, digest: str, inputs: str = "") -> None:
         """Leave the digest of a build or a pull for the next deploy of a service."""
-        if not self._connection.has_version(Release(0, 3)):
-            compat.note(self._connection, service, image, digest)
-            return
         request = NoteImageRequest(service=service, image=image, digest=digest, inputs=inputs, request_id=new_id())
         self._connection.call_on(lambda channel: BuildsStub(channel).NoteImage, request)
 
     def locate_build(self, service: str, image: str) -> LocateBuildResponse:
         """The digest that is noted for a service, and a node that has the image."""
-        if not self._connection.has_version(Release(0, 3)):
-            return compat.locate_build(self._connection, service, image)
         request = LocateBuildRequest(service=service, image=image)
         try:  # without a deadline: the manager gives up on a silent node
             return BuildsStub(self._connection.current_channel()).LocateBuild(request)

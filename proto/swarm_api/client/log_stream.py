@@ -12,7 +12,7 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import InvalidRequestError
 from swarm_api.client.log_merge import LogLine, LogMerge, LogOptions
 from swarm_api.client.streams import StreamRetries
-from swarm_api.containers_pb2 import LogRead, LogSelection, LogSource, ReadLogsRequest, ReadLogsResponse
+from swarm_api.containers_pb2 import LogSelection, LogSource, ReadLogsRequest, ReadLogsResponse
 from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.spec._log_pattern import LogPattern
 from swarm_api.spec.patterns import PatternError
@@ -36,7 +36,7 @@ class LogStream:
         on_problem: Callable[[str], None],
     ) -> None:
         if options.grep:
-            _check_search(connection, options.grep)
+            _check_search(options.grep)
         self._connection = connection
         self._selection = LogSelection()
         self._selection.CopyFrom(selection)
@@ -78,12 +78,11 @@ class LogStream:
                 self._on_problem(problem)
 
 
-def _check_search(connection: ManagerConnection, pattern: str) -> None:
+def _check_search(pattern: str) -> None:
     try:
         LogPattern(pattern)
     except PatternError as error:
         raise InvalidRequestError(str(error)) from None
-    connection.refuse_new_feature(LogRead(grep=pattern))
 
 
 class _Call:

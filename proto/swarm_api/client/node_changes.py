@@ -5,7 +5,6 @@ from datetime import timedelta
 
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.compat.drain import drain_verdict
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import (
     GetRequest,
@@ -14,14 +13,13 @@ from swarm_api.control_pb2 import (
     WaitDrainedRequest,
     WaitDrainedResponse,
 )
-from swarm_api.releases import Release
 from swarm_api.specs_pb2 import NodeSpec
 
 _MAX_WAIT_S = 1.0  # well within the time after which a client tries another manager
 
 
 class NodeChanges:
-    """Requests that change nothing.  Previews are empty until an upgrade from 0.2 is finalized."""
+    """Requests that change nothing."""
 
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
@@ -42,8 +40,6 @@ class NodeChanges:
 
     def drain_verdict(self, name: str, seen_reason: str = "", max_wait_s: float = 0.0) -> WaitDrainedResponse:
         """Say how far a drain is, once that differs from `seen_reason` or the time is up."""
-        if not self._connection.has_version(Release(0, 3)):
-            return drain_verdict(self._connection, name, max_wait_s if seen_reason else 0.0)
         request = WaitDrainedRequest(id=name, seen_reason=seen_reason)
         request.max_wait.FromTimedelta(timedelta(seconds=max_wait_s))
         return self._connection.call(lambda stub: stub.WaitDrained, request)
@@ -68,6 +64,4 @@ class NodeChanges:
         raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
 
     def _preview(self, request: PreviewNodeChangesRequest) -> PreviewNodeChangesResponse:
-        if not self._connection.has_version(Release(0, 3)):
-            return PreviewNodeChangesResponse()
         return self._connection.call(lambda stub: stub.PreviewNodeChanges, request)

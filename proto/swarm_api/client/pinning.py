@@ -4,7 +4,6 @@ from typing import Any
 
 from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
-from swarm_api.releases import Release
 
 _SLOW_ATTEMPT_S = 10.0
 _MOUNT_SURVEY_S = 5.0  # the leader waits this long for a silent node before it decides a deploy
@@ -21,10 +20,6 @@ def call_pinning(
 
     With `is_slow`, the managers are known to work on the request, and get more time for each call.
     """
-    if not connection.has_version(Release(0, 3)):
-        from swarm_api.client.compat import images
-
-        return images.call_pinning(connection, rpc, request)
     request.await_images = True
     overtime_s = _MOUNT_SURVEY_S if isinstance(request, DeployStackRequest) else 0
     times = {"budget_s": WAIT_BUDGET_S, "attempt_s": _SLOW_ATTEMPT_S} if is_slow else {}

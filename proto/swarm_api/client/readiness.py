@@ -4,7 +4,7 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.control_pb2 import GetInfoRequest, GetRequest
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import REACHABILITY_REACHABLE, Node
-from swarm_api.releases import FIRST_VERSION, Release, node_version
+from swarm_api.releases import node_version
 from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
 
@@ -16,9 +16,7 @@ def what_is_missing(connection: ManagerConnection, node_id: str, version: str = 
     """
     node = connection.call(lambda stub: stub.GetNode, GetRequest(id=node_id)).node
     name = node_name(node)
-    # A leader of 0.1 leaves the announcement of a restart in place when the daemon is back.
-    is_stopped = is_restarting(node) and connection.cluster_version() > Release.of(FIRST_VERSION)
-    if node.status.state != NODE_STATE_READY or is_stopped:
+    if node.status.state != NODE_STATE_READY or is_restarting(node):
         return f"The daemon of {name} is not connected: see its log."
     if version and node_version(node) != version:
         return f"Node {name} has not reported with version {version}: see its daemon's log."

@@ -7,14 +7,8 @@ import grpc
 from google.protobuf.message import Message
 
 from swarm_api.client.channel import ManagerConnection, broken_stream
-from swarm_api.client.errors import AlreadyExistsError, InvalidRequestError
-from swarm_api.control_pb2 import CreateSecretRequest, GetRequest, UpdateSecretRequest
-from swarm_api.ids import new_id
-from swarm_api.images.registry_logins import REGISTRY_LABEL, login_secret, namespace_error
 from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest, SetLoginRequest
 from swarm_api.registries_pb2_grpc import RegistriesStub
-from swarm_api.releases import Release
-from swarm_api.specs_pb2 import SecretSpec
 from swarm_api.types_pb2 import RegistrySource
 
 
@@ -31,15 +25,7 @@ class Registries:
 
     def log_in(self, host: str, username: str, password: str, *, namespace: str = "") -> None:
         """Store a login for the services of a namespace, or for all, if the registry accepts it."""
-        if self._connection.has_version(Release(0, 4)):
-            self._call(
-                "SetLogin", SetLoginRequest(host=host, namespace=namespace, username=username, password=password)
-            )
-            return
-        if problem := namespace_error(namespace, host):
-            raise InvalidRequestError(problem)
-        self.check_login(host, username, password)
-        _store_login(self._connection, login_secret(namespace, host, username, password))
+        self._call("SetLogin", SetLoginRequest(host=host, namespace=namespace, username=username, password=password))
 
     def resolve(
         self, service: str, image: str, *, pull: bool = False, on_warning: Callable[[str], object] = lambda _: None
@@ -59,20 +45,9 @@ class Registries:
 
     def _call(self, method: str, request: Message) -> Any:
         """One attempt without a deadline: a transfer may take minutes, and the node gives up when it stalls."""
+        self._connection.refuse_old_cluster()
         self._connection.refuse_new_feature(request)
         try:
             return getattr(RegistriesStub(self._connection.current_channel()), method)(request)
         except grpc.RpcError as error:
             raise broken_stream(error) from None
-
-
-def _store_login(connection: ManagerConnection, spec: SecretSpec) -> None:
-    """Create the secret of a login, or replace an earlier one, for managers that lack SetLogin."""
-    name = spec.annotations.name
-    try:
-        connection.call(lambda stub: stub.CreateSecret, CreateSecretRequest(spec=spec, request_id=new_id()))
-    except AlreadyExistsError:
-        stored = connection.call(lambda stub: stub.GetSecret, GetRequest(id=name)).secret
-        if stored.spec.annotations.labels.get(REGISTRY_LABEL) != spec.annotations.labels[REGISTRY_LABEL]:
-            raise
-        connection.call(lambda stub: stub.UpdateSecret, UpdateSecretRequest(id=name, spec=spec, request_id=new_id()))

@@ -6,19 +6,16 @@ from contextlib import suppress
 
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.compat import removal as compat
 from swarm_api.client.errors import NotConvergedError, NotFoundError, PreconditionError
 from swarm_api.control_pb2 import (
     DeleteVolumesRequest,
     GetRequest,
     RemoveStackRequest,
     RemoveStackResponse,
-    StackChange,
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release
 
 _POLL_INTERVAL_S = 0.1
 
@@ -28,21 +25,11 @@ class Removals:
 
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
-        self._left_to_client: set[str] = set()  # ids of what a cluster at 0.2 may not delete by itself
 
     def take_down(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Remove what `down` removes of the project named `request.id`, which need not be deployed.
-
-        Until an upgrade from 0.2 is finalized, its volumes are deleted only by `wait_for_volume`.
-        """
+        """Remove what `down` removes of the project named `request.id`, which need not be deployed."""
         stamped = RemoveStackRequest(request_id=new_id(), as_project=True)
         stamped.MergeFrom(request)
-        if not self._connection.has_version(Release(0, 3)):
-            response = compat.remove_stack(self._connection, stamped)
-            self._left_to_client.update(
-                change.id for change in response.changes if change.action == StackChange.ACTION_REMOVED
-            )
-            return response
         return self._connection.call(lambda stub: stub.RemoveStack, stamped)
 
     def delete_volumes(
@@ -57,10 +44,6 @@ class Removals:
 
         Raises PreconditionError if one is in use, or, without `force`, has data on a node that is down.
         """
-        if not node and not self._connection.has_version(Release(0, 3)):
-            for name in names:
-                compat.delete_volume(self._connection, name, force=force)
-            return []
         request = DeleteVolumesRequest(volumes=names, force=force, node=node, request_id=new_id())
         response = self._connection.call(lambda stub: stub.DeleteVolumes, request)
         for warning in response.warnings:
@@ -72,9 +55,6 @@ class Removals:
 
         Raises NotConvergedError if something holds it up for `timeout_s`, and PreconditionError if it is kept.
         """
-        if volume_id in self._left_to_client:
-            compat.delete_volume(self._connection, volume_id)
-            return
         request, advanced_at = GetRequest(id=volume_id), time.monotonic()
 
         def ask() -> Volume:

@@ -19,7 +19,6 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Group, Network, Node, Role, Secret, Service, Task, User
-from swarm_api.releases import Release
 from swarm_api.specs_pb2 import (
     ConfigSpec,
     GroupSpec,
@@ -176,18 +175,10 @@ class Services(Collection[Service, ServiceSpec]):
 
     def list_with_progress(self, filter: api.Filter | None = None) -> api.ListServicesResponse:  # noqa: A002
         """The services, and their progress by service id."""
-        if filter is not None and filter.modes and not self._connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.service_actions import list_by_mode
-
-            return list_by_mode(self, filter)
         return self._connection.call(lambda stub: stub.ListServices, api.ListRequest(filter=filter))
 
     def ports(self, name: str, slot: int = 0) -> Sequence[api.PortAddress]:
         """Where the service's published ports answer; with `slot`, on the node of that task."""
-        if not self._connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.service_tasks import service_ports
-
-            return service_ports(self._connection, self.get(name), slot)
         return self.ports_with_note(name, slot).ports
 
     def ports_with_note(self, name: str, slot: int = 0) -> api.ListServicePortsResponse:
@@ -333,15 +324,11 @@ class Services(Collection[Service, ServiceSpec]):
         request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
         if as_compose:
             request.as_compose = True
-        if file is not None and (as_compose or self._connection.has_version(Release(0, 7))):
+        if file is not None:
             request.file.CopyFrom(file)
         request.action = from_label(api.ChangeServicesRequest.Action, action)
         for name in [services] if isinstance(services, str) else services:
             request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
-        if not self._connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.service_actions import change_services
-
-            return change_services(self, request)
         return self._connection.call(lambda stub: stub.ChangeServices, request)
 
     def scale(self, name: str, replicas: int, *, on_warning: Callable[[str], None] | None = None) -> Service:
@@ -565,10 +552,6 @@ class Stacks(_Resource):
         stamped.request_id = stamped.request_id or new_id()
         if stamped.HasField("compose"):  # the manager may take 25 s to load the file
             return self._connection.call(lambda stub: stub.DeployStack, stamped, budget_s=45, attempt_s=30)
-        if stamped.skip_absent_dependencies and not self._connection.has_version(Release(0, 3)):
-            from swarm_api.client.compat.dependencies import settle_dependencies
-
-            settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
         return send_deploy(self._connection, stamped, on_sent, on_stored)
 
     def deploy_compose(

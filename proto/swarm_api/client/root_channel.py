@@ -20,8 +20,6 @@ OWN_MANAGER_IS_DOWN = (
     "This node's own manager does not answer, and the others take this request from people only: run it on another "
     "manager, or with a context ('swarm-cli context'). 'swarm-cli status' shows what is known of the cause."
 )
-#: Managers before 0.7 take it from people only, so the own manager gets it while it runs.
-_OWN_FIRST = "/swarm.v1.Overview/WatchOverview"
 _PROBE_TIMEOUT_S = 2.0
 
 
@@ -39,8 +37,7 @@ class RootChannel:
     def route(self, path: str) -> grpc.Channel:
         """The channel for a call of this RPC; NoManagerError when it needs the own manager, and that is down."""
         own = Endpoint(self._endpoint.own_manager)
-        prefers_own = path == _OWN_FIRST and _answers(own)
-        if _admits_managers(path) and not prefers_own:
+        if _admits_managers(path):
             return self._named
         # A wrong address must fail as it always does: its user may mean another cluster than this node's.
         self._is_same_cluster = self._is_same_cluster or _answers(self._endpoint)

@@ -1,43 +1,32 @@
 """The cluster's side of a rolling upgrade or downgrade (docs/upgrading.md); installing is the caller's.
 
-    with client.upgrade.tolerating_restarts():
-        for node in client.upgrade.plan("0.2.0"):
-            ...  # install, then restart the daemon
-            client.upgrade.wait_for(node.id, "0.2.0", timeout_s=120)
+    for node in client.upgrade.plan("0.8.0"):
+        ...  # install, then restart the daemon
+        client.upgrade.wait_for(node.id, "0.8.0", timeout_s=120)
     client.upgrade.finalize()
 
 All but `finalize` also works with managers of the previous release.
 """
 
 import contextlib
-from collections.abc import Callable, Iterator
-
-from google.protobuf.duration_pb2 import Duration
 
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import DeniedError, NoManagerError, NotConvergedError, PreconditionError
 from swarm_api.client.readiness import is_unreachable_manager, what_is_missing
-from swarm_api.control_pb2 import FinalizeUpgradeRequest, GetClusterRequest, ListRequest
+from swarm_api.control_pb2 import FinalizeUpgradeRequest, ListRequest
 from swarm_api.ids import new_id
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Cluster, Node
-from swarm_api.releases import FIRST_VERSION, Release, cluster_version, node_refusal, node_version
-from swarm_api.specs_pb2 import ClusterSpec
+from swarm_api.objects_pb2 import Node
+from swarm_api.releases import Release, cluster_version, node_refusal, node_version
 from swarm_api.states import has_left
-
-_UNANNOUNCED_RESTART = Duration(seconds=60)
-_DOWN_AFTER_LABEL = "swarm.upgrade.node-down-after"
 
 
 class Upgrade:
     """The steps of an upgrade."""
 
-    def __init__(
-        self, connection: ManagerConnection, edit_cluster: Callable[[Callable[[ClusterSpec], None]], Cluster]
-    ) -> None:
+    def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
-        self._edit_cluster = edit_cluster
 
     def plan(self, version: str) -> list[Node]:
         """The nodes that do not run this version, in the order of their turns: followers, the leader, workers.
@@ -57,28 +46,6 @@ class Upgrade:
             )
         return sorted(due, key=lambda node: (not _is_manager(node), node.manager_status.leader, node_name(node)))
 
-    @contextlib.contextmanager
-    def tolerating_restarts(self) -> Iterator[None]:
-        """In a cluster of 0.1, which knows no planned restarts, let silent nodes keep their tasks for a minute.
-
-        A label of the cluster keeps the earlier setting: if this program is killed, the next upgrade restores it, or
-        `finalize`.
-        """
-        if self._connection.cluster_version() > Release.of(FIRST_VERSION):
-            yield
-            return
-        self._edit_cluster(_extend_down_after)
-        try:
-            yield
-        finally:
-            self.restore_settings()
-
-    def restore_settings(self) -> None:
-        """Undo what `tolerating_restarts` has changed, if anything."""
-        cluster = self._connection.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster
-        if _DOWN_AFTER_LABEL in cluster.spec.annotations.labels:
-            self._edit_cluster(_restore_down_after)
-
     def wait_for(self, node_id: str, version: str, timeout_s: float) -> None:
         """Return when the node is ready with this version (see readiness.py); else NotConvergedError."""
         for reason in poll(lambda: self._not_back(node_id, version), timeout_s):
@@ -93,7 +60,6 @@ class Upgrade:
         version = cluster_version(cluster)
         with contextlib.suppress(DeniedError):  # finalizing needs no permission to list nodes
             self._refuse_half_upgraded(version)
-        self.restore_settings()
         return version
 
     def _refuse_half_upgraded(self, version: Release) -> None:
@@ -117,15 +83,3 @@ class Upgrade:
 
 def _is_manager(node: Node) -> bool:
     return node.HasField("manager_status")
-
-
-def _extend_down_after(spec: ClusterSpec) -> None:
-    if spec.node_down_after.ToNanoseconds() < _UNANNOUNCED_RESTART.ToNanoseconds():
-        spec.annotations.labels[_DOWN_AFTER_LABEL] = spec.node_down_after.ToJsonString()
-        spec.node_down_after.CopyFrom(_UNANNOUNCED_RESTART)
-
-
-def _restore_down_after(spec: ClusterSpec) -> None:
-    before = spec.annotations.labels.pop(_DOWN_AFTER_LABEL, "")
-    if before and spec.node_down_after == _UNANNOUNCED_RESTART:  # else a user has set it since
-        spec.node_down_after.FromJsonString(before)

@@ -6,14 +6,11 @@ import grpc
 
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import answers_of, broken_stream
-from swarm_api.client.compat.volume_place import place_volume
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.client.resources import Collection
 from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release
-from swarm_api.spec._moves import move_verdict
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
@@ -33,7 +30,6 @@ class Volumes(Collection[Volume, VolumeSpec]):
     def get_with_verdict(self, name: str) -> api.GetVolumeResponse:
         """Return a volume, and whether its latest move is over."""
         response: api.GetVolumeResponse = self._call("GetVolume", api.GetRequest(id=name))
-        response.move_verdict = response.move_verdict or move_verdict(response.volume)
         return response
 
     def unused(self, wanted: api.Filter | None = None) -> Sequence[Volume]:
@@ -48,9 +44,7 @@ class Volumes(Collection[Volume, VolumeSpec]):
         return {object_id: use.services for object_id, use in uses.items()}
 
     def place(self, name: str, node: str = "") -> None:
-        """Prepare a cluster at 0.2 for `restore`: it needs the volume to exist, and to have a node."""
-        if not self._connection.has_version(Release(0, 3)):
-            place_volume(self._connection, name, node)
+        """Do nothing: `restore` creates the volume, and chooses its node."""
 
     def move(self, names: Iterable[str], target: str, source: str = "", *, ignore_budget: bool = False) -> str:
         """Start to move volumes to a node, and return the id in their `move`; empty if there is nothing to copy.
@@ -86,6 +80,7 @@ class Volumes(Collection[Volume, VolumeSpec]):
 
         `chunks` is consumed on another thread, and may raise.
         """
+        self._connection.refuse_old_cluster()
         self._connection.refuse_new_feature(first)
         raised: list[Exception] = []
 

@@ -32,8 +32,7 @@ class Convergence:
     is_scheduled: bool = False  #: whether its tasks run later, so that none is waited for
     finished: int = 0  #: current tasks of a service that ended by themselves with 0, and are not started again
     paused: int = 0  #: current tasks whose processes are frozen; they are not in `running`
-    restarted_at_s: float = 0.0  #: in a cluster of version 0.2: Unix time at which a crashed task was last replaced
-    verdict: int = 0  #: a `ServiceProgress.Verdict`; 0 in a cluster of version 0.2
+    verdict: int = 0  #: a `ServiceProgress.Verdict`
     anonymous_targets: tuple[str, ...] = ()  #: paths of new anonymous volumes, which are kept once they have data
     way_back: str = ""  #: how to undo the deploy that it waits in; empty if there is none
     latest_failure: str = ""  #: while it waits: what went wrong with its latest task that failed

@@ -47,12 +47,11 @@ class Watch:
         resume_from: int = 0,
         filter: Filter | None = None,  # noqa: A002 - the field's name in the API
         timeout_s: float = TIMEOUT_S,
-        patience_s: float | None = None,  # the name of `timeout_s` in 0.1
     ) -> None:
         self._connection = connection
         self._kinds = [from_label(ObjectKind, kind) for kind in kinds]
         self._filter = filter
-        self._retries = StreamRetries(connection, timeout_s if patience_s is None else patience_s)
+        self._retries = StreamRetries(connection, timeout_s)
         self._call: grpc.CallIterator[WatchMessage] | None = None
         self._is_closed = False
         self._stepped: Iterator[Change] | None = None  # what `next` reads from

@@ -3,7 +3,7 @@
 Most such mounts are only read, and the file does not say which. So the folder is sent whole, each node fills a volume
 with it, and that volume holds its tasks once a file is written (the manager's `core/data/project_folders.py`).
 
-The specs keep the read-only form of release 0.4, and the request has the writable one next to them. The manager
+The specs have the read-only form, and the request has the writable one next to them. The manager
 chooses, because a service that is deployed changes only when its user asks.
 """
 
@@ -28,7 +28,7 @@ _DOCKERS_FOLDER = (0, 0, 0o755)  # the owner and mode of a missing folder that D
 
 def mounts_for(sent: SentBind, carried: CarriedFiles, folders: DataFolders) -> list[FolderMount]:
     """Return the writable mount and those of the folders inside it; none if the read-only form stays."""
-    return WrittenFolders(carried, folders).mounts_for(sent) if carried.keeps_writes else []
+    return WrittenFolders(carried, folders).mounts_for(sent)
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,12 +50,10 @@ class CarriedFiles:
     files: FileSource = DISK
     data_folders: DataFolders | None = None  # found with the first relative path
     nested: list[NestedMount] = field(default_factory=list)
-    may_archive: bool = True
     parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
     _archives: dict[tuple[Path, ...], list[str]] = field(default_factory=dict)  # the names of their parts
     _archived_bytes: int = 0
     _config_bytes: int = 0
-    keeps_writes: bool = True  # the cluster has release 0.5
     sent: list[SentBind] = field(default_factory=list)
     writable: dict[Path, list[ConfigReference]] = field(default_factory=dict)  # no parts: it stays read-only
     without_git: set[Path] = field(default_factory=set)  # those that had no room for their .git
@@ -105,9 +103,6 @@ class CarriedFiles:
     def _pack(self, paths: tuple[Path, ...]) -> FileArchive:
         files, archive = self.files, FileArchive()
         sizes = {path: files.size(path) for path in paths if files.is_file(path)}
-        if not self.may_archive:
-            limit = f"{MAX_FILES} files in a folder and {MAX_SIZE_BYTES // 1024} KiB in all"
-            raise NotCarriedError(f"exceeds the {limit} that are sent before 'swarm-cli cluster finalize'")
         self._require_room(sum(sizes.values()))  # before anything is read
         for path in paths:
             entry = archive.entries.add(is_folder=path not in sizes, mode=files.mode(path))
@@ -130,8 +125,6 @@ class CarriedFiles:
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
             data = self.files.read(path, MAX_SIZE_BYTES)
-            if not (data or self.keeps_writes):
-                data = b"\n"  # as earlier releases send it, since 0.1 refuses an empty config
             spec = self.configs[path] = ConfigSpec(data=data)
             self._config_bytes += len(data)
             spec.annotations.name = self._unique_name(path, project)

@@ -49,14 +49,10 @@ def convert(
     *,
     prune: bool = False,
     dry_run: bool = False,
-    may_archive: bool = True,
-    keeps_writes: bool = True,
     can_upload: bool = False,
 ) -> Conversion:
     """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed.
 
-    Without `may_archive` it is for release 0.2: large mounted files stay paths of the nodes, and no address is fixed.
-    Without `keeps_writes` it is for release 0.4: a folder with files is read-only.
     With `can_upload` the caller acts on the `upload` in the answer, so a large folder need not be a path of the nodes.
     """
     reason = name_error(stack, "stack")
@@ -66,13 +62,7 @@ def convert(
     warnings = Warnings(project.document, dict.fromkeys(project.warnings), malformed)
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
-    carried = CarriedFiles(
-        names,
-        may_archive=may_archive,
-        files=project.files,
-        keeps_writes=keeps_writes and may_archive,
-        can_upload=can_upload,
-    )
+    carried = CarriedFiles(names, files=project.files, can_upload=can_upload)
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:
@@ -96,9 +86,7 @@ def convert(
                 builds.append(build)
         spec = specs[short] = service_spec(project, carried, short, section)
         if not has_one_task(spec):
-            drop_addresses(spec, section, "in a service with several tasks: use the service's name")
-        if not may_archive:
-            drop_addresses(spec, section, "until the cluster is upgraded and finalized")
+            drop_addresses(spec, section)
         size_bytes += spec.ByteSize()
         if size_bytes > MAX_OBJECT_SIZE_BYTES:  # env files and ranges of ports make much of a few words
             limit = f"{MAX_OBJECT_SIZE_BYTES // 1024} KiB"

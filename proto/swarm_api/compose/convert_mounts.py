@@ -122,11 +122,11 @@ def folder_mounts(project: Project, carried: CarriedFiles) -> Iterator[FolderMou
     writable = [mounts_for(sent, carried, folders) for sent in carried.sent]
     described = SentFolders(project.folder, carried, folders)
     for sent, mounts in zip(carried.sent, writable, strict=True):
-        is_offered = carried.keeps_writes and described.add(sent, is_writable=bool(mounts))
+        is_offered = described.add(sent, is_writable=bool(mounts))
         if not (mounts or is_offered) and sent.remark is not None:
             sent.remark()
         yield from mounts
-    for sent in carried.sent if carried.keeps_writes else ():
+    for sent in carried.sent:
         described.add_keyed_inside(sent)
     carried.described = described.all()
 

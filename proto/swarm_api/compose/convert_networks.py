@@ -114,11 +114,12 @@ def attachments(project: Project, names: Names, short: str, section: Section) ->
     return found
 
 
-def drop_addresses(spec: ServiceSpec, section: Section, reason: str) -> None:
-    """Take the fixed addresses out of a service that cannot have them, with a warning."""
+def drop_addresses(spec: ServiceSpec, section: Section) -> None:
+    """Take the fixed addresses out of a service with several tasks, with a warning."""
     for attachment in spec.task.networks:
         for address in attachment.addresses:
-            section.warnings.add((*section.position, "networks"), f"names {address}, which has no effect {reason}.")
+            text = f"names {address}, which has no effect in a service with several tasks: use the service's name."
+            section.warnings.add((*section.position, "networks"), text)
         attachment.ClearField("addresses")
 
 

@@ -21,8 +21,6 @@ from swarm_api.project._sent_files_progress import SentFilesProgress
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
-from swarm_api.releases import Release
-from swarm_api.spec.archives import part_names
 
 
 def deploy(
@@ -63,12 +61,6 @@ def deploy(
     if pull:
         project = with_settings(project, {}, "always")
     conversion = convert(project, stack, prune=prune, dry_run=dry_run, can_upload=True)
-    if conversion.request.can_upload and not client.connection.has_version(Release(0, 6)):
-        conversion = convert(project, stack, prune=prune, dry_run=dry_run)
-    if _needs_0_5(conversion.request) and not client.connection.has_version(Release(0, 5)):
-        conversion = convert(project, stack, prune=prune, dry_run=dry_run, keeps_writes=False)
-    if part_names(conversion.request.services) and not client.connection.has_version(Release(0, 3)):
-        conversion = convert(project, stack, prune=prune, dry_run=dry_run, may_archive=False)
     for warning in conversion.warnings:
         progress(Event("warning", warning))
     request = conversion.request
@@ -85,8 +77,7 @@ def deploy(
     for login in filter(None, map(login_for, request.services)) if login_for else ():
         login.annotations.labels[STACK_LABEL] = stack
         request.registry_logins.append(login)
-    if settings is not None or request.registry_logins:  # before the builds
-        client.connection.refuse_new_feature(request)
+    client.connection.refuse_new_feature(request)  # before the builds
     request.allow_mount_changes = allow_mount_changes
     try:
         request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)
@@ -112,10 +103,6 @@ def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress:
             raise ComposeError(f"The volume {response.upload.volume} was removed during the deploy; deploy again.")
         upload_folder(client, request.name, folder, response.upload, progress)
     return response
-
-
-def _needs_0_5(request: DeployStackRequest) -> bool:
-    return bool(request.folder_mounts) or not all(config.data for config in request.configs)
 
 
 def declare_builds(client: Client, conversion: Conversion, progress: Progress, *, build: bool | None) -> list[Build]:

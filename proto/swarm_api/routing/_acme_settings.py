@@ -1,4 +1,4 @@
-"""What a change keeps of the stored ACME settings. Clients of a cluster below version 0.4 decide that themselves."""
+"""What a change keeps of the stored ACME settings."""
 
 from collections.abc import Iterable
 

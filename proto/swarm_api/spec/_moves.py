@@ -1,4 +1,4 @@
-"""Whether the move of a volume is over. The manager says it; a client judges only for a manager before 0.5."""
+"""Whether the move of a volume is over."""
 
 from swarm_api.control_pb2 import GetVolumeResponse
 from swarm_api.objects_pb2 import Volume

@@ -56,9 +56,6 @@ class Attempt(control_pb2_grpc.ControlServicer, builds_pb2_grpc.BuildsServicer):
     async def while_deploying(self, context):
         """Do nothing. Tests replace this, to look at the process that waits for the answer."""
 
-    async def GetCluster(self, request, context):
-        await context.abort(grpc.StatusCode.PERMISSION_DENIED, "A deployer may not read the cluster.")
-
     async def GetAccess(self, request, context):
         return control_pb2.GetAccessResponse(cluster_version=str(RELEASE))
 

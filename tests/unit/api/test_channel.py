@@ -75,8 +75,10 @@ def test_a_manager_without_leader_is_asked_again_until_it_has_one(start: Start, 
 
 def test_a_write_whose_answer_was_lost_is_answered_again_and_not_done_again(start: Start, endpoints: Endpoints) -> None:
     manager = start()
-    manager.cluster.loses_next = [LOST]
     connection = ManagerConnection(endpoints(manager.address))
+    connection.cluster_version()
+    manager.cluster.requests.clear()
+    manager.cluster.loses_next = [LOST]
     request = CreateNetworkRequest(request_id=new_id())
     request.spec.annotations.name = "net"
     made = connection.call(lambda stub: stub.CreateNetwork, request).network
@@ -254,8 +256,9 @@ def test_a_write_that_may_have_been_done_is_not_said_to_be_refused(
     endpoints: Endpoints,
 ) -> None:
     manager = start()
-    manager.cluster.fails_next = [*answers, *[answers[-1]] * 1000]
     connection = ManagerConnection(endpoints(manager.address), budget_s=2)
+    connection.cluster_version()
+    manager.cluster.fails_next = [*answers, *[answers[-1]] * 1000]
     with pytest.raises(errors.ClientError, match=text) as ended:
         connection.call(lambda stub: stub.CreateNetwork, CreateNetworkRequest(request_id=new_id()))
     assert type(ended.value) is kind

@@ -58,7 +58,8 @@ def test_every_write_has_a_request_id_of_its_own(client: Client, cluster: Served
     client.configs.create(named(ConfigSpec(data=b"x"), "config"))
     for remove in (client.networks.remove("net"), client.secrets.remove("secret"), client.configs.remove("config")):
         assert remove
-    ids = [request.request_id for request in cluster.requests]
+    _version, *writes = cluster.requests
+    ids = [request.request_id for request in writes]
     assert all(ids)
     assert len(set(ids)) == len(ids) == 6
 

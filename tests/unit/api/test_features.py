@@ -24,11 +24,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {
-    "DeployStackRequest.plain_volumes",
-    "PlaceVolumeRequest.upload_for_stack",  # the volume then stays after `down --volumes`, as before
-    "RestoreVolumeRequest.upload_for_stack",
-}
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:

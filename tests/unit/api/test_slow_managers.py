@@ -81,7 +81,7 @@ def test_a_manager_that_never_answered_gets_no_overtime(start: Start, endpoints:
     manager = start()
     manager.cluster.fails_next = [LATE] * MORE_THAN_THE_BUDGET
     with pytest.raises(NoManagerError):
-        create_secret(ManagerConnection(endpoints(manager.address)))
+        create_secret(ManagerConnection(endpoints(manager.address), budget_s=2))
 
 
 def test_the_overtime_ends_when_a_manager_says_that_there_is_no_quorum(start: Start, endpoints: Endpoints) -> None:

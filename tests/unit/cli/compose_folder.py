@@ -1,12 +1,11 @@
 """A compose project that a test rewrites and deploys, on three nodes."""
 
-from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import yaml
-from swarm_api.compose.convert import convert
+from swarm_api.compose.convert import Conversion, convert
 from swarm_api.states import is_wanted
 
 from tests.unit.cli.conftest import Result, Run
@@ -32,9 +31,16 @@ class ComposeFolder:
         file.write_text(yaml.safe_dump({"name": "shop", "services": defined, "volumes": self.volumes}))
         return self._swarm("up", "-f", str(file), *flags)
 
-    def up_as_0_4(self, **services: list[Any]) -> Result:
-        """Deploy the form of the project's folders that release 0.4 has."""
-        with patch("swarm_api.project.deployment.convert", partial(convert, keeps_writes=False)):
+    def up_without(self, *fields: str, **services: list[Any]) -> Result:
+        """Deploy without these fields of the request, to get the specs that an earlier release has stored."""
+
+        def convert_without(*args: Any, **options: Any) -> Conversion:
+            conversion = convert(*args, **options)
+            for name in fields:
+                conversion.request.ClearField(name)
+            return conversion
+
+        with patch("swarm_api.project.deployment.convert", convert_without):
             return self.up(**services)
 
     def write(self, path: str) -> None:

@@ -10,14 +10,13 @@ from swarm_api import releases
 from swarm_api.client import manager_channel
 from swarm_api.client.client import Client, replicated
 from swarm_api.client.errors import NotConvergedError, PreconditionError
-from swarm_api.containers_pb2 import ExecRequest, ExecStart, ReadLogsRequest
+from swarm_api.containers_pb2 import ExecRequest, ExecStart
 from swarm_api.containers_pb2_grpc import ContainersStub
-from swarm_api.control_pb2 import BackupRequest, CreateServiceRequest, DeployStackRequest
-from swarm_api.kinds import STACK
-from swarm_api.releases import RELEASE, VERSION
+from swarm_api.control_pb2 import BackupRequest, CreateServiceRequest
+from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, VERSION
 from swarm_api.store_pb2 import SnapshotHeader
+from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.cli.conftest import Run
@@ -27,15 +26,15 @@ from tests.unit.served_cluster import ServedCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("sample_features")]
 
+EARLIER = f"{PREVIOUS_RELEASE}.0"
+
 
 @pytest.fixture(autouse=True)
 def _half_upgraded(cluster: ServedCluster) -> None:
-    old = copy_of(cluster.cluster)
-    old.ClearField("version")
-    cluster.put(old)
+    set_cluster_version(cluster)
     cluster.add_node("n2")
-    report(cluster, "n1", is_running=True)
-    report(cluster, "n2", is_running=False)  # 0.1, whose files were replaced
+    report(cluster, "n1", version=VERSION)
+    report(cluster, "n2", version=EARLIER)
 
 
 @pytest.fixture
@@ -44,9 +43,9 @@ def client() -> Iterator[Client]:
         yield connected
 
 
-def report(cluster: ServedCluster, name: str, *, is_running: bool) -> None:
+def report(cluster: ServedCluster, name: str, *, version: str) -> None:
     node = copy_of(cluster.node(name))
-    node.description.raftswarm_version, node.description.version_is_running = VERSION, is_running
+    node.description.raftswarm_version, node.description.version_is_running = version, True
     cluster.put(node)
 
 
@@ -56,10 +55,11 @@ def add_manager(cluster: ServedCluster, name: str, *, reachable: bool) -> None:
 
 
 def test_finalize_waits_for_every_node(cluster: ServedCluster, swarm: Run) -> None:
-    assert swarm("cluster", "versions").out.split()[4:] == ["n1", VERSION, "0.1", "n2", "0.1.0", "0.1"]
+    in_use = str(PREVIOUS_RELEASE)
+    assert swarm("cluster", "versions").out.split()[4:] == ["n1", VERSION, in_use, "n2", EARLIER, in_use]
     assert "upgrade n2" in swarm("cluster", "finalize", "--yes").err
     assert "finalize" not in swarm("info").out
-    report(cluster, "n2", is_running=True)
+    report(cluster, "n2", version=VERSION)
     assert "finalize" in swarm("info").out
     add_manager(cluster, "n2", reachable=False)
     assert "bring back n2" in swarm("cluster", "finalize", "--yes").err
@@ -103,63 +103,60 @@ def test_the_manager_refuses_features_to_a_client_that_does_not_ask_first(client
         next(ContainersStub(client.connection.channel(0)).Exec(iter([ExecRequest(start=ExecStart(detach=True))])))
 
 
-def test_no_search_reaches_a_node_that_would_ignore_its_pattern(
+@pytest.mark.parametrize(
+    "command",
+    [
+        "service create --name web web:1",
+        "up -f compose.yaml",
+        "node update --label-add a=b n2",
+        "secret create key compose.yaml",
+        "image rm web:1",
+    ],
+)
+def test_a_cluster_that_is_too_old_is_not_changed(
+    cluster: ServedCluster, swarm: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("compose.yaml").write_text("{name: shop, services: {web: {image: web}}}")
+    set_cluster_version(cluster, releases.Release(0, 6))
+    before = cluster.snapshot.index
+    refused = swarm(*command.split())
+    assert (refused.code, cluster.snapshot.index) == (1, before)
+    assert f"use swarm-cli {PREVIOUS_RELEASE}, or upgrade all nodes" in refused.err
+
+
+def test_a_cluster_that_is_too_old_is_shown_backed_up_and_finalized(
     cluster: ServedCluster, client: Client, swarm: Run
 ) -> None:
-    set_cluster_version(cluster, releases.Release(0, 3))
-    refusal = "Searching logs needs cluster version 0.4"
-    assert refusal in swarm("service", "logs", "--grep", "error", "web").err
-    client.services.create(replicated("web", "web:1"))
-    requests = [ReadLogsRequest(selection={"services": ["web"]}), ReadLogsRequest(read={"grep": "error"})]
-    with pytest.raises(grpc.RpcError, match=refusal):
-        list(ContainersStub(client.connection.channel(0)).ReadLogs(iter(requests)))
-
-
-def test_a_feature_needs_only_the_version_that_brought_it(cluster: ServedCluster, client: Client) -> None:
-    spec = replicated("web", "web:1")
-    spec.update.order = spec.update.ORDER_START_FIRST
-    spec.update.allow_overlap = True
-    set_cluster_version(cluster, releases.Release(0, 2))
-    with pytest.raises(PreconditionError, match=r"needs cluster version 0\.3, and this cluster is at 0\.2"):
-        client.services.create(spec)
-    set_cluster_version(cluster, releases.Release(0, 3))
-    client.services.create(spec)
-    assert client.connection.has_version(releases.Release(0, 3))
-    assert not client.connection.is_finalized()
+    set_cluster_version(cluster, releases.Release(0, 6))
+    assert swarm("cluster", "versions").out.split()[-1] == "0.6"
+    assert b"".join(client.backup()[1])
+    report(cluster, "n2", version=VERSION)
+    assert swarm("cluster", "finalize", "--yes").code == 0
 
 
 def test_the_state_keeps_the_previous_format_until_then(cluster: ServedCluster, client: Client) -> None:
-    def after_deploy(image: str) -> tuple[int, int, int]:
-        client.stacks.deploy(DeployStackRequest(name="shop", services=[replicated("shop_web", image)]))
+    def schemas() -> tuple[int, int]:
         first, second, *_ = client.connection.stub(0).Backup(BackupRequest())
         header = SnapshotHeader.FromString(second.state[8 : 8 + int.from_bytes(second.state[:4])])
-        return first.head.schema_version, header.schema_version, len(cluster.get(STACK, "shop").history)
+        return first.head.schema_version, header.schema_version
 
-    assert after_deploy("web:1") == (2, 2, 0)
-    report(cluster, "n2", is_running=True)
+    assert schemas() == (SCHEMAS[PREVIOUS_RELEASE],) * 2
+    report(cluster, "n2", version=VERSION)
     client.upgrade.finalize()
-    assert after_deploy("web:2") == (8, 8, 2)
+    assert schemas() == (SCHEMAS[RELEASE],) * 2
     with pytest.raises(PreconditionError, match="cannot go back"):
-        client.upgrade.plan("0.1.0")
+        client.upgrade.plan(EARLIER)
 
 
 def test_a_client_sees_finalize_and_then_stops_asking(cluster: ServedCluster, client: Client, swarm: Run) -> None:
-    assert not client.connection.is_finalized()
-    report(cluster, "n2", is_running=True)
+    assert not client.connection.has_version(RELEASE)
+    report(cluster, "n2", version=VERSION)
     swarm("cluster", "finalize", "--yes")
     client.connection.refuse_new_feature(ExecStart(detach=True))
     cluster.requests.clear()
     client.connection.refuse_new_feature(ExecStart(detach=True))
-    assert (client.connection.is_finalized(), cluster.requests) == (True, [])
-
-
-@pytest.mark.parametrize("release", [releases.PREVIOUS_RELEASE, RELEASE])
-def test_who_may_not_read_the_cluster_learns_its_version(
-    cluster: ServedCluster, client: Client, release: releases.Release
-) -> None:
-    set_cluster_version(cluster, release)
-    cluster.fails_next.append(StatusError(grpc.StatusCode.PERMISSION_DENIED, "You may not get the cluster."))
-    assert client.connection.is_finalized() == (release == RELEASE)
+    assert (client.connection.has_version(RELEASE), cluster.requests) == (True, [])
 
 
 def test_a_client_of_any_earlier_release_is_served(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -186,9 +183,9 @@ def test_nodes_that_do_not_fit_are_refused(cluster: ServedCluster, client: Clien
             channel.unary_unary(f"/swarm.v1.{rpc}")(b"")
         return str(raised.value.details()).partition(" too ")[2][:3]
 
-    agents = ("", f"raftswarm/{releases.PREVIOUS_RELEASE}.0", releases.USER_AGENT, f"raftswarm/{RELEASE.next}.0")
+    agents = ("", f"raftswarm/{PREVIOUS_RELEASE}.0", releases.USER_AGENT, f"raftswarm/{RELEASE.next}.0")
     assert list(map(refusal, agents)) == ["old", "", "", "new"]
-    report(cluster, "n2", is_running=True)
+    report(cluster, "n2", version=VERSION)
     client.upgrade.finalize()
     assert list(map(refusal, agents)) == ["old", "old", "", ""]
 
@@ -207,7 +204,7 @@ def test_a_node_is_back_with_its_version_and_its_manager(cluster: ServedCluster,
     add_manager(cluster, "n2", reachable=False)
     with pytest.raises(NotConvergedError, match="has not reported"):
         client.upgrade.wait_for("n2", VERSION, 0)
-    report(cluster, "n2", is_running=True)
+    report(cluster, "n2", version=VERSION)
     with pytest.raises(NotConvergedError, match="manager of n2 is not reachable"):
         client.upgrade.wait_for("n2", VERSION, 0)
     add_manager(cluster, "n2", reachable=True)
@@ -225,44 +222,13 @@ def test_a_node_that_cannot_do_its_part_is_not_back(cluster: ServedCluster, clie
         client.upgrade.wait_for("n1", VERSION, 0)
 
 
-def test_an_announced_restart_counts_only_where_the_leader_ends_it(cluster: ServedCluster, client: Client) -> None:
-    report(cluster, "n2", is_running=True)
+def test_a_node_that_has_announced_a_restart_is_not_back(cluster: ServedCluster, client: Client) -> None:
+    report(cluster, "n2", version=VERSION)
     node = cluster.node("n2")
-    node.status.expected_by.seconds = 2**32  # a leader of 0.1 keeps this field, which it does not know
+    node.status.expected_by.seconds = 2**32
     cluster.put(node)
-    client.upgrade.wait_for("n2", VERSION, 0)
-    client.upgrade.finalize()
     with pytest.raises(NotConvergedError, match="is not connected"):
         client.upgrade.wait_for("n2", VERSION, 0)
-
-
-@pytest.mark.parametrize(("then", "after_s"), [("again", 3), ("finalize", 3), ("set by hand", 90)])
-def test_what_a_killed_upgrade_has_set_is_restored(
-    cluster: ServedCluster, client: Client, then: str, after_s: int
-) -> None:
-    with client.upgrade.tolerating_restarts():
-        left_behind = copy_of(cluster.cluster.spec)
-    if then == "set by hand":
-        left_behind.node_down_after.seconds = 90
-    client.edit_cluster(lambda spec: spec.CopyFrom(left_behind))
-    if then == "finalize":
-        report(cluster, "n2", is_running=True)
-        client.upgrade.finalize()
-    else:
-        with client.upgrade.tolerating_restarts():
-            assert cluster.cluster.spec.node_down_after.seconds >= 60
-    assert (cluster.cluster.spec.node_down_after.seconds, dict(cluster.cluster.spec.annotations.labels)) == (
-        after_s,
-        {},
-    )
-
-
-def test_silence_is_tolerated_only_meanwhile(cluster: ServedCluster, client: Client) -> None:
-    with client.upgrade.tolerating_restarts():
-        assert cluster.cluster.spec.node_down_after.seconds == 60
-    with pytest.raises(KeyboardInterrupt), client.upgrade.tolerating_restarts():
-        raise KeyboardInterrupt
-    assert cluster.cluster.spec.node_down_after.seconds == 3
 
 
 def test_a_value_of_the_next_release_is_shown_as_its_number(cluster: ServedCluster, swarm: Run) -> None:

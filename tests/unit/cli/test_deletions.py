@@ -6,10 +6,8 @@ from pathlib import Path
 import pytest
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release
 
 from tests.unit.cli.conftest import Run
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
@@ -54,13 +52,6 @@ def deleted_by(commands: str, cluster: ServedCluster, swarm: Run) -> tuple[str, 
 @pytest.mark.parametrize("commands", RECORDED | OURS)
 def test_a_command_deletes_what_compose_deletes(commands: str, cluster: ServedCluster, swarm: Run) -> None:
     assert deleted_by(commands, cluster, swarm) == (RECORDED | OURS)[commands]
-
-
-@pytest.mark.parametrize("commands", ["down -v", "down; down -v", "-p shop down -v db", "up -d cache"])
-def test_the_same_holds_before_an_upgrade_is_finalized(commands: str, cluster: ServedCluster, swarm: Run) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    assert deleted_by(commands, cluster, swarm) == RECORDED[commands]
-    assert not cluster.removers
 
 
 def test_a_lent_anonymous_volume_goes_with_its_last_user(cluster: ServedCluster, swarm: Run) -> None:

@@ -12,13 +12,11 @@ from swarm_api.images.image_names import digest_of, pinned_digest, pinned_name
 from swarm_api.images_pb2 import RemoveImagesRequest
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.project.dockerfile import Dockerfile
-from swarm_api.releases import RELEASE, Release
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
 from testbed.process import wait_until
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.image_nodes import BASE, Nodes
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, on_loop
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
@@ -158,22 +156,6 @@ def test_a_base_that_moves_in_its_registry_is_built_on(nodes: Nodes, swarm: Run)
     assert nodes.builds == [("shop-web", [ONE]), ("shop-web", [TWO])]
 
 
-def test_the_first_deploy_after_an_upgrade_restarts_nothing(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    write("web: {image: debian}, db: {image: db}, api: {build: src}")
-    nodes.registry["db"] = ONE
-    ok(swarm, "up", "up")
-    assert (pin(cluster), pin(cluster, "shop_db"), len(nodes.builds)) == ("", ONE, 1)
-    assert not any(service.HasField("seen_images") for service in cluster.snapshot.services.values())
-    set_cluster_version(cluster, RELEASE)
-    tasks = set(cluster.snapshot.tasks)
-    ok(swarm, "up", "up")
-    assert set(cluster.snapshot.tasks) == tasks
-    nodes.images["n1"]["debian:latest"] = TWO
-    ok(swarm, "up")
-    assert pin(cluster) == TWO
-
-
 def test_a_plain_caller_is_pinned_or_warned_within_its_deadline(
     cluster: ServedCluster, nodes: Nodes, client: Client
 ) -> None:
@@ -187,7 +169,7 @@ def test_a_plain_caller_is_pinned_or_warned_within_its_deadline(
 
 def test_the_client_outwaits_a_slow_registry(cluster: ServedCluster, nodes: Nodes, client: Client) -> None:
     nodes.registry["app"], nodes.held = ONE, ("n1", "ResolveImage")
-    assert client.connection.is_finalized()
+    client.connection.cluster_version()
     client.connection.on_answer = lambda: on_loop(nodes.released.set)
     client.services.create(replicated("web", "app"))
     assert pin(cluster, "web") == ONE
@@ -319,12 +301,7 @@ def test_a_removal_survives_its_client(cluster: ServedCluster, nodes: Nodes, cli
     wait_until(lambda: nodes.images == {"n1": {}, "n2": {}}, "the removal", 30)
 
 
-@pytest.mark.parametrize("is_finalized", [True, False])
-def test_down_keeps_other_tags_of_the_repository(
-    cluster: ServedCluster, nodes: Nodes, swarm: Run, is_finalized: bool
-) -> None:
-    if not is_finalized:
-        set_cluster_version(cluster, Release(0, 2))
+def test_down_keeps_other_tags_of_the_repository(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
     write("web: {image: 'app:1', build: src}")
     ok(swarm, "build -p other")
     kept = dict(nodes.images["n1"])

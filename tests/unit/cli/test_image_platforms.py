@@ -11,7 +11,6 @@ from swarm_api.client.errors import PreconditionError
 from swarm_api.images_pb2 import ImageOnNode, UploadImageRequest
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.registries_pb2 import ResolveImageResponse
-from swarm_api.releases import RELEASE, Release
 from swarm_api.spec.platforms import can_run, known_platforms
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
@@ -20,7 +19,6 @@ from swarm_manager.core.state.objects import copy_of
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.image_nodes import Nodes
 from tests.unit.cli.test_image_choice import ONE, TWO, ok, pin, write
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = pytest.mark.long
@@ -121,19 +119,6 @@ def test_an_image_for_none_of_its_nodes_needs_an_explicit_platform(cluster: Serv
     assert (pin(cluster, "web"), places(cluster, "web")) == (TWO, {"n1"})
     ok(swarm, "service create --name emulated --platform linux/amd64 app")
     assert places(cluster, "emulated") == {"n1"}
-
-
-@pytest.mark.usefixtures("nodes")
-def test_an_upgrade_leaves_running_tasks_alone(cluster: ServedCluster, swarm: Run) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    write("web: {image: app, pull_policy: always, deploy: {mode: global}}")
-    ok(swarm, "up")
-    tasks = set(cluster.snapshot.tasks)
-    set_cluster_version(cluster, RELEASE)
-    ok(swarm, "up")
-    assert (set(cluster.snapshot.tasks), places(cluster)) == (tasks, {"n1", "n2"})
-    ok(swarm, "service update --image app shop_web")
-    assert places(cluster) == {"n2"}
 
 
 def test_a_push_needs_a_node_that_can_run_it(nodes: MixedNodes, client: Client) -> None:

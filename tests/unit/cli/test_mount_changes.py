@@ -11,13 +11,11 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.node_volumes_pb2 import MountSources
-from swarm_api.releases import Release
 from swarm_api.types_pb2 import Mount
 
 from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
 from tests.unit.cli.conftest import Run
 from tests.unit.core.simulated import service_spec
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, Server
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
@@ -166,11 +164,9 @@ def test_a_folder_that_cannot_show_the_inner_one_says_so(shop: ComposeFolder) ->
     assert "does not show the data of the volume" in shop.up(web=["./uploads:/uploads"], backup=[".:/all"]).err
 
 
-def test_volumes_of_the_previous_release_stay_apart_until_asked(shop: ComposeFolder, cluster: ServedCluster) -> None:
+def test_volumes_of_an_earlier_release_stay_apart_until_asked(shop: ComposeFolder) -> None:
     volumes = ["./data:/all", "./data/uploads:/uploads"]
-    set_cluster_version(cluster, Release(0, 2))
-    shop.up(web=volumes)
-    set_cluster_version(cluster, Release(0, 3))
+    shop.up_without("nested_mounts", "folder_mounts", "sent_folders", web=volumes)
     plan = shop.up("--dry-run", web=volumes)
     assert (plan.code, "does not see the files" in plan.err) == (0, True)
     shop.up(ALLOW, web=volumes)
@@ -201,7 +197,7 @@ def test_a_deployed_folder_without_files_becomes_a_volume_only_when_asked(shop: 
     shop.write(file)
     shop.write("settings")
     services: dict[str, Any] = {"backup": ["./data:/all", "./settings:/settings", "/tmp:/tmp"]}
-    shop.up_as_0_4(**services)  # while nothing mounts the subfolder, the spec is that of 0.2
+    shop.up_without("folder_mounts", "sent_folders", **services)  # the spec that 0.2 has stored
     had = shop.mounts("backup")
     services["web"] = NESTED["web"]
     plan = shop.up("--dry-run", "--remove-orphans", "backup", **services)
@@ -247,8 +243,7 @@ def test_nesting_does_not_ask_for_volumes_of_two_nodes(shop: ComposeFolder) -> N
     assert "/all/uploads" not in shop.mounts("backup")
 
 
-def test_a_sent_folder_warns_if_it_keeps_no_data(shop: ComposeFolder) -> None:
+def test_a_sent_folder_that_keeps_its_data_gets_no_warning(shop: ComposeFolder) -> None:
     shop.write("data/README")
-    assert "lost with the container" in shop.up_as_0_4(db=["./data:/d"]).err
     assert "lost with the container" not in shop.up("--dry-run", db=["./data:/d"]).err
     assert "lost with the container" not in shop.up("--dry-run", db=["./data/README:/d/README"]).err

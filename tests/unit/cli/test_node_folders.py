@@ -8,14 +8,12 @@ from typing import Any
 import pytest
 from swarm_api.kinds import VOLUME
 from swarm_api.node_volumes_pb2 import MountSources
-from swarm_api.releases import Release
 from swarm_api.types_pb2 import PATH_KIND_FILE, PATH_KIND_LOCAL, FoundData, PathKind
 from swarm_manager.core.orchestrate.volumes.data_search import answered
 from swarm_manager.core.overview.folders import folder_problems
 
 from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
 from tests.unit.cli.conftest import Run
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
@@ -125,17 +123,6 @@ def test_none_is_made_while_a_ready_node_may_have_it(shop: ComposeFolder, cluste
     lose(cluster, "n3")
     done = shop.up(db=DATA)
     assert (done.code, "n3 did not answer" in done.err) == (0, True)
-
-
-def test_a_service_of_the_previous_release_keeps_its_task(shop: ComposeFolder, cluster: ServedCluster) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    shop.up(db=DATA)
-    assert not cluster.core.snapshot.volumes
-    (task,) = cluster.tasks("shop_db")
-    exists(cluster, "/srv/app", task.node_id)
-    set_cluster_version(cluster, Release(0, 3))
-    assert f"is on {task.node_id}" in shop.up(db=DATA).out
-    assert [kept.id for kept in cluster.tasks("shop_db")] == [task.id]
 
 
 def test_commands_for_volumes_leave_it_alone(shop: ComposeFolder, swarm: Run) -> None:

@@ -1,6 +1,5 @@
 """Machines that are not, or only claim to be, the nodes that the inventory has them for."""
 
-import contextlib
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -50,7 +49,7 @@ class Reached(Machines):
                 info=GetInfoResponse,
                 connection=SimpleNamespace(call=lambda _, asked: GetNodeResponse(node=self.nodes[asked.id])),
                 nodes=SimpleNamespace(list=self.nodes.values),
-                upgrade=SimpleNamespace(plan=lambda _: [self.nodes["2"]], tolerating_restarts=contextlib.nullcontext),
+                upgrade=SimpleNamespace(plan=lambda _: [self.nodes["2"]]),
             )
         )
 

@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.json_format import ParseDict
 from google.protobuf.timestamp_pb2 import Timestamp
 from rich.console import Console
-from swarm_api.client.convergence import Convergence
+from swarm_api.client.waiting import Convergence
 from swarm_api.objects_pb2 import Config, Network, Service, Task
 from swarm_api.text.plain_data import to_data
 from swarm_api.types_pb2 import PortConfig

@@ -8,11 +8,9 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.client.errors import InvalidRequestError
 from swarm_api.control_pb2 import ChangeServicesRequest, ServiceProgress, WaitServicesRequest
-from swarm_api.releases import Release
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.conftest import Run
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = pytest.mark.long
@@ -47,10 +45,7 @@ def test_all_services_change_in_one_commit(cluster: ServedCluster, swarm: Run, c
     assert {cluster.service(name).spec_version.index for name in ("shop_db", "shop_web")} == {before + 1}
 
 
-@pytest.mark.parametrize("is_finalized", [True, False])
-def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run, is_finalized: bool) -> None:
-    if not is_finalized:
-        set_cluster_version(cluster, Release(0, 2))
+def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run) -> None:
     before = cluster.snapshot.index
     for command, code, why in (
         ("scale db=2 agent=2", 2, "shop_agent is not replicated"),
@@ -60,18 +55,6 @@ def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run, is_fina
         done = swarm(*command.split())
         assert (done.code, done.out, cluster.snapshot.index) == (code, "", before)
         assert why in done.err
-
-
-def test_the_commands_work_before_an_upgrade_is_finalized(cluster: ServedCluster, swarm: Run) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    for command, counts in (
-        ("scale web=2", [1, 2, 1]),
-        ("stop", [0, 0, 0]),
-        ("start web", [1, 2, 0]),
-        ("restart", [1, 2, 1]),
-    ):
-        assert swarm(*command.split()).code == 0
-        assert [len(cluster.running(f"shop_{name}")) for name in ("db", "web", "agent")] == counts
 
 
 def test_a_request_that_says_too_little_or_too_much_is_refused(client: Client) -> None:
@@ -112,12 +95,7 @@ def test_a_stop_says_what_it_waits_for_and_keeps_a_chosen_timeout(cluster: Serve
     assert "the services that depend on it stop first" in swarm("service", "ls").out
 
 
-@pytest.mark.parametrize("is_finalized", [True, False])
-def test_signals_and_ports_leave_out_a_node_that_is_down(
-    cluster: ServedCluster, swarm: Run, is_finalized: bool
-) -> None:
-    if not is_finalized:
-        set_cluster_version(cluster, Release(0, 2))
+def test_signals_and_ports_leave_out_a_node_that_is_down(cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("service", "update", "--on-disconnect", "keep", "shop_web").code == 0
     assert swarm("service", "ls", "--filter", "mode=global", "--format", "{{.Name}}").out == "shop_agent\n"
     assert (swarm("kill").out, swarm("port", "web", "80").out) == (

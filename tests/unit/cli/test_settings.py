@@ -9,7 +9,6 @@ from swarm_api.ca_pb2 import CreateUserTokenResponse
 from swarm_api.client.user_token import read_user_token
 from swarm_api.kinds import BACKUP_TARGET, SECRET, USER
 from swarm_api.registries_pb2 import CheckLoginRequest, CheckLoginResponse, ListLoginsResponse
-from swarm_api.releases import RELEASE, Release
 from swarm_api.route_certificates_pb2 import AcmeConfig
 from swarm_api.routing._acme_settings import with_kept
 from swarm_api.security.identity import load_certificate
@@ -19,7 +18,6 @@ from swarm_manager.rpc import auth
 
 from tests.unit.cli.test_builds import engines
 from tests.unit.manager.in_process_manager import RULES
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import in_background
 
 __all__ = ["engines"]
@@ -119,9 +117,7 @@ def test_a_deployer_gets_nothing_of_the_clusters_login(cluster, swarm, call, acc
     assert cluster.get(SECRET, f"shop_{LOGIN}").spec.data == b"own"
 
 
-@pytest.mark.parametrize("version", [Release(0, 3), RELEASE], ids=str)
-def test_the_command_line_works_alike_before_an_upgrade_is_finalized(cluster, swarm, accounts, monkeypatch, version):
-    set_cluster_version(cluster, version)
+def test_a_login_replaces_the_one_before_and_acme_needs_consent(swarm, accounts, monkeypatch):
     for user in ("ann", "bob"):
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"hush")))
         assert swarm("registry", "login", "-u", user, "--password-stdin", HOST).code == 0

@@ -13,7 +13,7 @@ import yaml
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.client.convergence import Convergence
+from swarm_api.client.waiting import Convergence
 from swarm_api.kinds import KINDS
 from swarm_api.objects_pb2 import Cluster, Network, Node, Service, Stack, Task
 from swarm_api.text.plain_data import to_data

@@ -7,7 +7,6 @@ from swarm_api.control_pb2 import DeleteVolumesRequest
 from swarm_api.kinds import VOLUME
 from swarm_api.naming import STACK_LABEL, TASK_ID_LABEL
 from swarm_api.objects_pb2 import Restoration
-from swarm_api.releases import Release
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_manager.core.access.changes import Need, needs
@@ -18,7 +17,6 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_volume_data import archive, files, nodes  # noqa: F401 - a fixture
 from tests.unit.nodes_with_volumes import NodesWithVolumes
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
 # ruff: noqa: F811 - the fixture
@@ -150,16 +148,6 @@ def test_a_restored_cluster_does_not_repeat_a_deletion(cluster: ServedCluster) -
 def test_it_takes_the_permission_to_remove(cluster: ServedCluster) -> None:
     change_set = ChangeSet(changes=[cluster.core.change(cluster.get(VOLUME, "db"))])
     assert list(needs(cluster.snapshot, change_set)) == [Need("remove", "volume", "db")]
-
-
-def test_restore_and_rm_work_before_an_upgrade_is_finalized(
-    cluster: ServedCluster, swarm: Run, nodes: NodesWithVolumes
-) -> None:
-    set_cluster_version(cluster, Release(0, 2))
-    assert swarm("volume", "restore", "--node", "n3", "copy", archive(Path())).code == 0
-    assert (nodes["n3"].data("copy") / "new").exists()
-    assert swarm("volume", "rm", "copy").code == 0
-    assert not nodes["n3"].volumes
 
 
 def test_an_engine_that_is_removing_containers_does_not_count_as_a_hold_up(swarm: Run, nodes: NodesWithVolumes) -> None:

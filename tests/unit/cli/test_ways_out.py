@@ -11,14 +11,12 @@ from pathlib import Path
 import pytest
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE
 from swarm_manager.leader.volume_mover import VolumeMover
 
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_volume_data import archive, files, nodes  # noqa: F401 - a fixture
 from tests.unit.nodes_with_volumes import NodesWithVolumes
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
 # ruff: noqa: F811 - the fixture
@@ -155,20 +153,6 @@ def test_a_volume_in_use_names_what_frees_it(operator: Operator, flags: str) -> 
     operator.run("volume rm db")
 
 
-def test_a_stopped_service_on_a_dead_node_is_no_obstacle_during_an_upgrade(
-    operator: Operator, cluster: ServedCluster
-) -> None:
-    operator.deploy()
-    cluster.lose_node("n2")
-    operator.run("service stop pg")
-    set_cluster_version(cluster, Release(0, 2))
-    refusal = operator.run("volume restore db FILE", 1)
-    operator.follow(refusal, "volume rm")
-    operator.follow(refusal, "volume restore")
-    operator.run("service start -d pg")
-    assert operator.places() == ["n3"]
-
-
 def test_a_move_whose_source_died_can_be_replaced_by_a_restore(operator: Operator, cluster: ServedCluster) -> None:
     operator.deploy()
     operator.run("volume move -d db n3")
@@ -218,13 +202,6 @@ def test_a_failed_move_leaves_the_node_active(
     assert (operator.places(), cluster.node("n2").spec.availability) == (["n2"], NODE_AVAILABILITY_ACTIVE)
     operator.follow(refusal, "volume rm --node n1")
     assert files(nodes) == {"n2": ["old"]}
-
-
-def test_a_drain_fails_during_an_upgrade_too(operator: Operator, cluster: ServedCluster) -> None:
-    operator.deploy()
-    set_cluster_version(cluster, Release(0, 2))
-    assert "cluster finalize" in operator.run("node drain --move-volumes n2", 1)
-    assert "pg.1 (No suitable node" in operator.run("node drain --wait n2", 4)
 
 
 @pytest.mark.usefixtures("mover")

@@ -12,13 +12,11 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.from_text import from_text
 from swarm_api.compose.load import load
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
-from swarm_api.releases import Release
 from swarm_manager.control.compose_text import ComposeLoader, Limits
 from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 from swarm_manager.rpc.status import StatusError
 
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster, Server
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
@@ -141,12 +139,6 @@ def test_many_long_errors_fit_into_a_status(stacks):
     text = "services:\n" + "".join(f"  s{n}: {{image: a, ports: [{'é' * 100}]}}\n" for n in range(90))
     with pytest.raises(RequestError, match=r"(?s)\ncompose.yaml:2: services.s0.ports.*not shown in full: 8\d"):
         stacks.deploy_compose("shop", text)
-
-
-def test_text_waits_for_the_upgrade_to_be_finalized(stacks, cluster):
-    set_cluster_version(cluster, Release(0, 2))
-    with pytest.raises(PreconditionError, match="as text needs cluster version"):
-        stacks.deploy(DeployStackRequest(name="shop", source=WEB))
 
 
 def test_a_build_is_refused_unless_its_image_has_a_name():

@@ -12,7 +12,7 @@ from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import STACK_HISTORY_LIMIT
 from swarm_api.kinds import SERVICE
 from swarm_api.spec.archives import archives_of, join
-from swarm_api.types_pb2 import FileArchive
+from swarm_api.types_pb2 import FileArchive, Mount
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
@@ -68,8 +68,11 @@ def test_a_plan_and_a_refused_deploy_store_nothing(stacks, cluster, project):
     assert not cluster.snapshot.configs
 
 
-def test_a_stack_of_an_earlier_release_changes_only_with_consent(stacks, cluster, project):
-    old = project(may_archive=False)
+def test_a_stack_of_an_earlier_release_changes_only_with_consent(stacks, cluster, project, tmp_path):
+    old = project()
+    container = old.services[0].task.container
+    del container.configs[:-1], old.configs[1:], old.folder_mounts[:], old.sent_folders[:]
+    container.mounts.insert(0, Mount(type=Mount.TYPE_BIND, source=str(tmp_path / "site"), target="/site"))
     key = old.services[0].task.container.configs[0].target
     key.uid = key.gid = "0"
     for old.services[0].task.container.user in ("earlier", ""):  # with a history, it may have run

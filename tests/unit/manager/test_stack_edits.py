@@ -10,7 +10,6 @@ from swarm_api.compose.selection import selected
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.objects_pb2 import Stack
-from swarm_api.releases import Release
 from swarm_api.text.line_diff import line_diff
 from swarm_manager.audit.records import of_write
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -21,7 +20,6 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 from swarm_manager.rpc.status import status_of
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
-from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = pytest.mark.rest
@@ -131,12 +129,6 @@ def test_the_audit_log_has_no_value_of_a_variable(shop):
     changes.create(Stack(id="s", annotations={"name": "shop"}, variables={"values": {"PASSWORD": "hunter2"}}))
     record = of_write(LOCAL_ADMIN, "DeployStack", changes.change_set, shop.cluster.snapshot, "m1")
     assert (b"variables" in record, b"hunter2" in record) == (True, False)
-
-
-async def test_no_variable_is_kept_while_an_old_manager_may_lead(shop):
-    set_cluster_version(shop.cluster, Release(0, 2))
-    await shop.up()
-    assert not shop.cluster.snapshot.named(STACK, "shop").HasField("variables")
 
 
 @pytest.mark.parametrize(("records", "said"), [(True, "but had"), (False, "but may have had")])

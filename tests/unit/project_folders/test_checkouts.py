@@ -273,31 +273,6 @@ def test_replicas_that_have_split_a_folder_are_a_problem(world):
     assert problems(world).keys() == {"folder_split"}
 
 
-@written_or_not
-@pytest.mark.parametrize("release", ["0.4", "0.5"])
-def test_an_older_client_undoes_nothing(world, written, release):
-    scaling = {"x-autoscale": {"min": 1, "max": 3, "cpu": 0.5}}
-    files = {"site/sub/code": "v1", "site/blank": ""}
-    world.up(world.checkout("laptop", files | {"site/acl": "closed"}, ["acl"], "./site:/app", deploy=scaling))
-    world.write(written)
-    clone = world.checkout("clone", files, ["acl"], "./site:/app", deploy=scaling)
-
-    def deploy_as_then():
-        request = convert(world.project(clone), "shop", keeps_writes=release == "0.5").request
-        request.ClearField("sent_folders")
-        request.allow_mount_changes = False
-        if release == "0.4":
-            request.services[0].ClearField("autoscale")
-            request.is_before_0_5 = True
-        return world.client.stacks.deploy(request)
-
-    assert is_unchanged(deploy_as_then())
-    clone.edit({"site/sub/code": "v2"})
-    deploy_as_then()
-    world.cluster.run(120)
-    assert world.files() == {"sub/code": "v2", "blank": "", "acl": "closed", **written}
-
-
 def test_the_files_of_an_earlier_release_are_not_a_rollback(world):
     clone = world.checkout("clone", {"site/code": "v1"}, ["acl"], "./site:/app")
     world.up(clone)

@@ -5,7 +5,6 @@ from swarm_api.client.errors import ClientError
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.features import new_feature
 from swarm_cli.render.progress import progress
 
 from tests.unit.project_folders.world import (
@@ -63,9 +62,8 @@ def test_a_wrong_or_contradicting_value_is_refused(world):
         world.up(laptop)
 
 
-def test_the_key_is_for_paths_of_the_project_and_clusters_of_0_7(world):
+def test_the_key_is_for_paths_of_the_project(world):
     laptop = site(world, "laptop", {"page": "a"}, "checkout")
-    assert new_feature(convert(world.project(laptop), "shop").request) == "The key 'x-files'"
     laptop.compose({"web": {"volumes": [bind("/srv/site", "/app", "checkout")]}})
     assert any("x-files has no effect" in text for text in convert(world.project(laptop), "shop").warnings)
 

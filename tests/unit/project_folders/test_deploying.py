@@ -103,7 +103,9 @@ def test_an_empty_folder_gives_its_mode_and_its_absence_restarts_nothing(stacks,
 def test_a_service_of_0_4_changes_only_with_consent(stacks, cluster, project, folder):
     (folder / "data").mkdir(mode=0o700)
     mounts = {"web": "./conf:/c, ./data:/d"}
-    old = project(mounts, {"conf/blank": ""}, keeps_writes=False).request
+    old = project(mounts, {"conf/blank": ""}).request
+    del old.folder_mounts[:], old.sent_folders[:], old.configs[1:]
+    old.configs[0].data = b"\n"  # as 0.4 has stored an empty file
     for old.services[0].task.container.user in ("earlier", ""):  # with a history, it may have run
         stacks.deploy(old)
     view = Transaction(cluster.snapshot)

@@ -93,13 +93,6 @@ def test_choices_that_contradict_each_other_are_refused(shop, words):
     assert not shop.series.restore.id
 
 
-def test_alone_waits_until_no_manager_would_ignore_it(shop, cluster):
-    start_with_moments(shop)
-    set_cluster_version(cluster, Release(0, 4))
-    assert "finalize" in shop.restore("shop_data", "--alone").err
-    assert shop.restore("shop_data", "--together").code == 0
-
-
 @pytest.mark.parametrize("spoil", [doubt_latest, lose_latest])
 @pytest.mark.parametrize("words", ["shop_data", "shop_data --at 1m", "shop_data --as look", "--from-node n2", "--all"])
 def test_yes_passes_over_no_backup(shop, cluster, spoil, words):

@@ -16,7 +16,7 @@ main.main()
 """
 _MAX_OWN_MODULES = 115  # `up` has twice as many
 _UNUSED = (
-    "asyncio", "hashlib", "re2", "rich", "swarm_api.client.compat", "swarm_api.compose.load",
+    "asyncio", "hashlib", "re2", "rich", "swarm_api.compose.load",
     "swarm_api.project", "swarm_api.routing.", "swarm_cli.actions.wait", "swarm_cli.render.template",
 )  # fmt: skip
 

@@ -1,4 +1,4 @@
-"""The manager says whether a move is over, and the command also follows a manager that does not."""
+"""The manager says whether a move is over, and the command follows that."""
 
 import pytest
 from swarm_api.client import Client
@@ -20,12 +20,6 @@ def client(cluster):
         yield connected
 
 
-@pytest.fixture(params=["this release", "0.4"])
-def any_manager(request, monkeypatch):
-    if request.param == "0.4":
-        monkeypatch.setattr("swarm_manager.control.volumes.move_verdict", lambda _: 0)
-
-
 @pytest.mark.parametrize(
     ("phase", "leftover_on", "verdict"),
     [
@@ -40,7 +34,6 @@ def test_the_manager_judges_a_move(cluster, client, phase, leftover_on, verdict)
     assert client.connection.call(lambda stub: stub.GetVolume, GetRequest(id="data")).move_verdict == verdict
 
 
-@pytest.mark.usefixtures("any_manager")
 @pytest.mark.parametrize("leftover_on", [[], ["from"]])
 def test_a_move_that_is_done_warns_only_of_a_copy_that_stays(cluster, client, monkeypatch, capsys, leftover_on):
     monkeypatch.setattr(volumes, "_LEFTOVER_TIMEOUT_S", 0)
@@ -49,7 +42,6 @@ def test_a_move_that_is_done_warns_only_of_a_copy_that_stays(cluster, client, mo
     assert ("is not deleted yet" in capsys.readouterr().err) == bool(leftover_on)
 
 
-@pytest.mark.usefixtures("any_manager")
 def test_a_move_that_failed_is_no_success_while_its_partial_copy_stays(cluster, client, monkeypatch):
     monkeypatch.setattr(volumes, "_LEFTOVER_TIMEOUT_S", 0)
     put_volume(cluster, VolumeMove.PHASE_FAILED, ["to"])

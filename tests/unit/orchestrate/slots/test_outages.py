@@ -4,7 +4,6 @@ from collections.abc import Callable
 from unittest.mock import Mock
 
 import pytest
-from swarm_api.client.compat.convergence import judge
 from swarm_api.control_pb2 import ServiceProgress, UpdateServiceRequest
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus, UpdateStatus
@@ -21,7 +20,6 @@ from swarm_api.types_pb2 import (
 from swarm_manager.control.service_updates import restarted
 from swarm_manager.control.services import _restart_tasks
 from swarm_manager.core import planner
-from swarm_manager.core.orchestrate.slots.outages import as_listed_by_0_2
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports, node_seen
@@ -99,16 +97,6 @@ def test_a_global_service_converges_without_a_node_that_is_down(mode: str) -> No
     cluster.lose("n2")
     cluster.run()
     assert progress(cluster.snapshot, "s-agent").verdict == ServiceProgress.VERDICT_CONVERGED
-
-
-@pytest.mark.parametrize(("mode", "is_done"), [("replicated", False), ("global", True)])
-def test_a_client_of_0_2_does_not_count_a_task_on_a_node_that_is_down(mode: str, is_done: bool) -> None:
-    cluster = cluster_with(pinned("db", mode=mode))
-    cluster.lose("n2")
-    cluster.run()
-    listed = [as_listed_by_0_2(cluster.snapshot, task) for task in cluster.tasks("db")]
-    found = judge(cluster.service("db"), progress(cluster.snapshot, "s-db"), listed)
-    assert (found.running, found.done) == (0, is_done)
 
 
 @pytest.mark.parametrize("committed", range(4))

@@ -4,9 +4,6 @@ import pytest
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
-from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.features import new_feature
-from swarm_api.releases import Release
 from swarm_api.syntax.spec_diff import field_diffs
 from swarm_manager.http.docker.translate.fields import Fields
 from swarm_manager.http.docker.translate.service_spec import read_service_spec
@@ -27,7 +24,6 @@ def test_a_listen_timeout_is_a_duration_or_off(spec_of, text, seconds):
     spec = spec_of(f"x-listen-timeout: {text}")
     assert spec.update.HasField("listen_timeout")
     assert spec.update.listen_timeout.seconds == seconds
-    assert new_feature(DeployStackRequest(services=[spec]), Release(0, 4))
     assert read_service_spec(Fields({}), spec).update.HasField("listen_timeout")
     assert read_service_spec(Fields({"UpdateConfig": {}}), spec).update.listen_timeout.seconds == seconds
 

@@ -1,1 +1,0 @@
-"""What programs and specs of release 0.3 rely on."""
