@@ -178,6 +178,26 @@ class NodeDescription(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class FailedPartsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HOSTNAME_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
@@ -209,6 +229,7 @@ class NodeDescription(_message.Message):
     TAKES_REGISTRY_COPIES_FIELD_NUMBER: _builtins.int
     SIMULATED_FIELD_NUMBER: _builtins.int
     STUCK_TASKS_FIELD_NUMBER: _builtins.int
+    FAILED_PARTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -287,6 +308,10 @@ class NodeDescription(_message.Message):
     def stuck_tasks(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """by task id: what it keeps failing at, and why"""
 
+    @_builtins.property
+    def failed_parts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """the threads and loops of its worker that have failed lately, each with its last error. Since 0.8"""
+
     def __init__(
         self,
         *,
@@ -321,10 +346,11 @@ class NodeDescription(_message.Message):
         takes_registry_copies: _builtins.bool = ...,
         simulated: _builtins.bool = ...,
         stuck_tasks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        failed_parts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "failed_parts", b"failed_parts", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

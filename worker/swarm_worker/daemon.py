@@ -9,9 +9,11 @@ import resource
 import signal
 import sys
 import threading
+from functools import partial
 
 from swarm_api.node_file import NodeFile
 from swarm_api.runtime import logs
+from swarm_api.runtime._restarts import keep_running
 
 from swarm_worker import config
 from swarm_worker.config import Config
@@ -137,9 +139,9 @@ async def _serve(settings: Config) -> None:
     node.start(may_wait=True)
     server = await serve(node, settings.node_socket)
     log.info("ready", socket=str(settings.node_socket), state_dir=str(settings.state_dir))
-    notifying = loop.create_task(notifier.run())
-    following = loop.create_task(node.follow_address())
-    rotating = loop.create_task(keep_rotating(settings.log_dir))
+    notifying = loop.create_task(keep_running("reports to systemd", notifier.run))
+    following = loop.create_task(keep_running("address watch", node.follow_address))
+    rotating = loop.create_task(keep_running("log rotation", partial(keep_rotating, settings.log_dir)))
     await asyncio.to_thread(_import_engine)
     gc.enable()
     await stopping.wait()

@@ -15,8 +15,10 @@ from swarm_api.dispatcher_pb2 import (
     SessionMessage,
 )
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.runtime._restarts import recent_failures
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount, TaskState
+from swarm_worker.core import events, machine
 from swarm_worker.net.errors import Problem
 from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
@@ -479,3 +481,68 @@ async def test_what_a_node_has_confirmed_survives_a_crash(tmp_path: Path, monkey
         worker.agent.apply(SessionMessage(session_id="s1", sequence=2, set=[leaving]))
         await until(lambda: worker.agent.assignments.applied_in("s1") == 2)
         assert list(file.load().set) == [leaving]
+
+
+@pytest.mark.parametrize("name", ["plan", "written_data"])
+async def test_a_task_that_makes_the_core_raise_does_not_stop_the_others_and_is_tried_again(
+    tmp_path, monkeypatch, name
+):
+    working = getattr(machine, name)
+
+    def fail_for_the_odd_one(subject, *rest):
+        spec = subject.task.spec if rest else subject
+        if spec.container.user == "odd":
+            raise ValueError("a bug")
+        return working(subject, *rest)
+
+    monkeypatch.setattr(agent, "REPAIR_DELAY_S", 0.01)
+    monkeypatch.setattr(machine, name, fail_for_the_odd_one)
+    odd, other = make_task(), make_task()
+    odd.spec.container.user, other.id = "odd", "t2"
+    async with at_work(tmp_path) as worker:
+        worker.assign(odd, other)
+        await until(lambda: worker.state("t2") == TaskState.TASK_STATE_RUNNING)
+        assert recent_failures() == {"tasks": "task t1: ValueError: a bug"}
+        assert worker.state("t1") < TaskState.TASK_STATE_PREPARING
+        monkeypatch.setattr(machine, name, working)
+        await until(lambda: worker.state("t1") == TaskState.TASK_STATE_RUNNING)
+
+
+async def test_a_step_that_raises_unexpectedly_is_tried_again(tmp_path, monkeypatch):
+    monkeypatch.setattr(agent, "RESYNC_DELAY_S", 0.01)
+    async with at_work(tmp_path) as worker:
+        worker.engine.start = lambda *_: {}["label"]
+        worker.assign(make_task())
+        await until(lambda: recent_failures() == {"task steps": "task t1: KeyError: 'label'"})
+        del worker.engine.start
+        await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+
+
+async def test_tasks_stop_while_the_networking_keeps_raising_and_start_when_it_works(tmp_path):
+    async with at_work(tmp_path) as worker:
+        worker.assign(make_task())
+        await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+        worker.network.apply = lambda *_, **__: {}["subnet"]
+        stopped, other = make_task(), make_task(networks=["net1"])
+        stopped.desired_state, other.id = TaskState.TASK_STATE_SHUTDOWN, "t2"
+        worker.assign(stopped, other, network("net1"))
+        await until(lambda: worker.state() == TaskState.TASK_STATE_SHUTDOWN)
+        assert recent_failures() == {"networks": "KeyError: 'subnet'"}
+        del worker.network.apply
+        worker.assign(stopped, other, network("net1"))
+        await until(lambda: worker.state("t2") == TaskState.TASK_STATE_RUNNING)
+
+
+@pytest.mark.parametrize("is_known", [True, False], ids=["known", "after a restart of the worker"])
+def test_a_task_whose_container_cannot_be_read_is_neither_failed_nor_made_again(is_known):
+    core, task = machine.Machine(), make_task()
+    task.status.state = TaskState.TASK_STATE_RUNNING
+    listing = events.EngineUp((events.Container("c1", "t1", events.Phase.RUNNING),))
+    core.handle(events.TasksAssigned({"t1": task}, 0))
+    core.handle(events.NetworksApplied(0, frozenset(), {}))
+    if is_known:
+        core.handle(listing)
+    assert core.handle(events.EngineUp((), unreadable_tasks=frozenset({"t1"}))) == []
+    core.handle(listing)
+    assert core.records["t1"].running
+    assert core.records["t1"].state == TaskState.TASK_STATE_RUNNING

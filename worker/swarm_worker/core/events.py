@@ -129,6 +129,7 @@ class EngineUp:
 
     containers: tuple[Container, ...]
     strays: tuple[Container, ...] = ()  # running writers of nodes that this machine was before
+    unreadable_tasks: frozenset[str] = frozenset()  # each has a container, of which nothing more is known
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ an unexpected event: the engine's answers may be late, duplicated, or about cont
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -21,17 +22,23 @@ from swarm_worker.core.one_writer import strays_in_the_way
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
 from swarm_worker.core.record import Addresses, Backoff, PortWait, PostStart, Stop, TaskRecord
 
+#: Surrounds the work on the task with this id. If it swallows an error, the work on the other tasks goes on.
+Guard = Callable[[str], AbstractContextManager[object]]
+
 
 class Machine:
     """The state of every task of this node. Not thread-safe: one caller, one event at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, guard: Guard = nullcontext) -> None:
+        self._guard = guard
         self.records: dict[str, TaskRecord] = {}
         self._context = NodeContext(records=self.records)
         self._awaiting_data: set[str] = set()  # tasks that an event about any other task may let start
         self._listing = False
         self._changed_while_listing: set[str] = set()  # tasks with a step under way at any moment of it
         self._unclaimed: dict[str, Container] = {}  # containers of ours whose task has not been assigned yet
+        self._half_assigned: set[str] = set()  # tasks whose last assignment raised: their records may lack facts
+        self._unreadable: frozenset[str] = frozenset()  # tasks whose containers the last listing could not describe
         self._strays: dict[str, Container] = {}  # by task; one that is being stopped has a record instead
         self._handlers: dict[type, Callable[[Any], list[Effect]]] = {
             events.TasksAssigned: self._on_assigned,
@@ -86,11 +93,14 @@ class Machine:
     def _on_assigned(self, event: events.TasksAssigned) -> list[Effect]:
         self._context.files = event.files
         self._context.confirmed = self._context.confirmed or event.confirmed
+        self._half_assigned = set(event.tasks)
         for task in event.tasks.values():
-            self._assign(task, event)
-            # Also if the assignment was not taken: a recovered cluster may want a task that has ended since.
-            if event.repeat and self.records[task.id].state > task.status.state:
-                self.records[task.id].report()
+            with self._guard(task.id):
+                self._assign(task, event)
+                self._half_assigned.discard(task.id)
+                # Also if the assignment was not taken: a recovered cluster may want a task that has ended since.
+                if event.repeat and self.records[task.id].state > task.status.state:
+                    self.records[task.id].report()
         if event.confirmed:
             for task_id, record in self.records.items():
                 if record.assigned and task_id not in event.tasks:
@@ -156,9 +166,8 @@ class Machine:
 
     def _adopt_orphans(self, generation: int) -> None:
         """Give containers of tasks that are no longer assigned a record: they are shut down like any other."""
-        for container in self._unclaimed.values():
-            self._adopt(container, generation)
-        self._unclaimed = {}
+        for task_id in [task_id for task_id in self._unclaimed if task_id not in self._half_assigned]:
+            self._adopt(self._unclaimed.pop(task_id), generation)
 
     def _adopt(self, container: Container, generation: int) -> None:
         orphan = TaskRecord(
@@ -184,11 +193,13 @@ class Machine:
         self._context.engine_up = True
         outdated = self._changed_while_listing  # what the list says about these may be older than their last step
         listed, duplicates = _by_task(event.containers)
+        self._unreadable = event.unreadable_tasks.difference(listed)
         self._strays = {stray.task_id: stray for stray in event.strays}
         for task_id, record in self.records.items():
             container = listed.pop(task_id, None) or self._strays.pop(task_id, None)
-            if task_id not in outdated:
-                _reconcile(record, container)
+            if task_id not in outdated and task_id not in self._unreadable:
+                with self._guard(task_id):
+                    _reconcile(record, container)
         self._unclaimed = {task_id: c for task_id, c in listed.items() if task_id not in outdated}
         self._listing, self._changed_while_listing = False, self._tasks_with_a_step()
         if self._context.confirmed:
@@ -436,10 +447,15 @@ class Machine:
         due = list(dict.fromkeys((*task_ids, *sorted(self._awaiting_data))))
         for task_id in due:
             record = self.records[task_id]
-            for stray in strays_in_the_way(record, self._strays.values()):
-                self._adopt(self._strays.pop(stray.task_id), self._context.network_generation)
-                due.append(stray.task_id)
-            plan(record, self._context)
+            if record.container is None and task_id in self._unreadable:
+                continue  # a plan would take its container for gone
+            if record.wanted and task_id in self._half_assigned:
+                continue
+            with self._guard(task_id):
+                for stray in strays_in_the_way(record, self._strays.values()):
+                    self._adopt(self._strays.pop(stray.task_id), self._context.network_generation)
+                    due.append(stray.task_id)
+                plan(record, self._context)
             if not record.is_trying:
                 record.failure = None
             self._awaiting_data.discard(task_id)

@@ -19,6 +19,7 @@ from pathlib import Path
 from swarm_api import naming
 from swarm_api.files._presence import is_there
 from swarm_api.files.machine_files import on_machine
+from swarm_api.runtime._restarts import contained
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
 from swarm_api.spec.host_paths import canonical, is_below
 
@@ -175,14 +176,17 @@ class AnonymousVolumeWatch:
             for container_id, unwritten in watched.items():
                 if unwritten.due_s <= time.monotonic():
                     began_s = time.thread_time()
-                    self._check(container_id, is_last=False)
+                    with contained("volume watch", f"task {unwritten.task_id}"):
+                        self._check(container_id, is_last=False)
                     # Each has its share of the time, so a large folder delays no other container's report.
                     unwritten.due_s = time.monotonic() + (time.thread_time() - began_s) * len(watched) / _CPU_SHARE
 
     def _check(self, container_id: str, *, is_last: bool) -> None:
         with self._lock:
-            if (unwritten := self._unwritten.pop(container_id, None)) is None:
+            if (unwritten := self._unwritten.get(container_id)) is None:
                 return
+            if is_last:
+                del self._unwritten[container_id]
             found = {candidate: candidate.look() for candidate in unwritten.volumes}
             volumes = tuple(volume for volume in found.values() if volume.has_data)
             targets = frozenset(bind.target for bind in unwritten.binds if bind.is_written())
@@ -190,5 +194,5 @@ class AnonymousVolumeWatch:
                 self._notify(VolumesWritten(unwritten.task_id, volumes, targets))
             unwritten.volumes = [candidate for candidate in found if not found[candidate].has_data]
             unwritten.binds = [bind for bind in unwritten.binds if bind.target not in targets]
-            if not is_last and (unwritten.volumes or unwritten.binds):
-                self._unwritten[container_id] = unwritten
+            if not (unwritten.volumes or unwritten.binds):
+                self._unwritten.pop(container_id, None)

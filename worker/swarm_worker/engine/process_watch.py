@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 
 import structlog
+from swarm_api.runtime._restarts import start_thread
 
 from swarm_worker import procfs
 from swarm_worker.core.events import Container, ProcessEnded
@@ -28,7 +29,7 @@ class ProcessWatch:
         self._sees_containers = False  # not so for a worker in a PID namespace of its own
         self._closing = os.eventfd(0)
         self._poll.register(self._closing, select.EPOLLIN)
-        threading.Thread(target=self._run, name="process-watch", daemon=True).start()
+        start_thread("process watch", self._run)
 
     def add(self, container: Container) -> None:
         """Watch a container if it runs and its process can be seen from here; else only the engine reports its end."""

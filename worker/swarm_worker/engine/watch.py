@@ -19,13 +19,14 @@ import contextlib
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
 import structlog
 from swarm_api import naming
 from swarm_api.ids import short_id
+from swarm_api.runtime._restarts import contained, note_failure, start_thread
 
 from swarm_worker.core.events import (
     ActedOn,
@@ -47,12 +48,13 @@ from swarm_worker.engine.early_checks import is_in_long_start
 from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.engine.removal import VolumeSweeper
 from swarm_worker.shutdown import is_shutting_down
-from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
+from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent, UnavailableError
 
 MIN_BACKOFF_S = 0.05
 MAX_BACKOFF_S = 2.0
 PING_INTERVAL_S = 5.0
 PING_TIMEOUT_S = 10
+_PART = "engine watch"
 _LAST_OUTPUT_TIMEOUT_S = 5  # the report of a failure waits for it
 
 #: Signals by which people have a program do something other than end: HUP, USR1, USR2, CHLD, CONT, WINCH.
@@ -82,20 +84,18 @@ class EngineWatch:
         self._stray_ids: set[str] = set()  # the only containers of other nodes whose events count
         self._closing = threading.Event()
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
-        self._stream: Any = None
+        self._stream: Any = None  # only the watching thread sets it; the others close it
         self._signaled: set[str] = set()  # containers that were sent a signal to end
         self._polled: dict[str, str] = {}  # container id -> task id; see `_poll_health`
         self._is_stopping = False  # the engine was reported down, but its stream still brings the last exits
         self._backoff_s = MIN_BACKOFF_S
-        self._thread = threading.Thread(target=self._run, name="engine-watch", daemon=True)
-        self._pinger = threading.Thread(target=self._ping_loop, name="engine-ping", daemon=True)
 
     def start(self) -> None:
         """Start the threads. The listener's first event is EngineUp or EngineDown."""
-        self._thread.start()
-        self._pinger.start()
-        threading.Thread(target=self.volumes.run, name="volume-watch", daemon=True).start()
-        threading.Thread(target=self._sweeper.run, name="volume-sweep", daemon=True).start()
+        start_thread(_PART, self._run)
+        start_thread("engine ping", self._ping_loop)
+        start_thread("volume watch", self.volumes.run)
+        start_thread("volume sweep", self._sweeper.run)
 
     def close(self) -> None:
         """Stop; the threads end soon afterwards."""
@@ -116,16 +116,17 @@ class EngineWatch:
     def _run(self) -> None:
         while not self._closing.is_set():
             try:
-                for event in self._events():
-                    self._on_event(event)
+                self._follow_events()
                 reason = "Docker closed its stream of events."
             except EngineError as problem:
                 reason = str(problem)
             first_break = self._backoff_s == MIN_BACKOFF_S
             if self._closing.wait(self._backoff_s):
                 return
-            if why := self._ping_error() if first_break else reason:
-                self._notify(EngineDown(why))
+            if first_break:  # the stream may have broken while the engine still answers
+                reason = self._ping_error()
+            if reason:
+                self._notify(EngineDown(reason))
             self._backoff_s = min(self._backoff_s * 2, MAX_BACKOFF_S)
 
     def _ping_loop(self) -> None:
@@ -144,7 +145,8 @@ class EngineWatch:
         After a pause the engine calls a container unhealthy already, and with early checks it does so too late.
         """
         for container_id, task_id in list(self._polled.items()):
-            self._notify_health(task_id, container_id, "")
+            with contained(_PART, _subject(container_id)):
+                self._notify_health(task_id, container_id, "")
 
     def _ping_error(self) -> str:
         """Ping the engine; why it does not answer, or an empty string."""
@@ -155,22 +157,32 @@ class EngineWatch:
             return str(problem)
         return ""
 
-    def _events(self) -> Iterator[dict[str, Any]]:
+    def _follow_events(self) -> None:
+        """Open the stream, list the containers, and pass the events on until the stream ends."""
         self._api.negotiate()
         filters = self._filters("kill", "die", "destroy", "health_status", "pause", "unpause")
         with self._api.translated_errors(), contextlib.closing(self._api.events_client()) as client:
-            self._stream = client.events(decode=True, filters=filters)
+            stream = self._stream = client.events(decode=True, filters=filters)
             self._is_stopping = False
             try:
+                if self._closing.is_set():  # `close` found no stream yet
+                    return
                 self._list()
                 self._backoff_s = MIN_BACKOFF_S
-                yield from self._stream
+                for event in stream:
+                    self._take(event)
             finally:
                 self._close_stream()
+                self._stream = None
+
+    def _take(self, event: dict[str, Any]) -> None:
+        with contained(_PART, "an event"):
+            self._on_event(event)
+            return
+        self._list()  # tells what the event would have
 
     def _close_stream(self) -> None:
-        stream, self._stream = self._stream, None
-        if stream is not None:
+        if (stream := self._stream) is not None:
             with contextlib.suppress(OSError, AttributeError):  # the engine closed it at the same time
                 stream.close()
 
@@ -179,16 +191,24 @@ class EngineWatch:
             self._notify(ListingBegan())
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 found = client.containers(all=True, filters={"label": naming.NODE_ID_LABEL})
-            containers, strays = [], []
+            containers, strays, unreadable = [], [], set()
             for summary in found:
-                with contextlib.suppress(NotFoundError):  # removed since
-                    if summary["Labels"][naming.NODE_ID_LABEL] == self._node_id:
+                labels = summary.get("Labels") or {}
+                try:
+                    if labels[naming.NODE_ID_LABEL] == self._node_id:
                         containers.append(self._inspect(summary["Id"]))
                     elif any(mount.get("RW") for mount in summary.get("Mounts") or ()):
                         self._stray_ids.add(summary["Id"])
                         strays.append(self._inspect(summary["Id"]))
+                except NotFoundError:
+                    pass  # removed since
+                except UnavailableError:
+                    raise
+                except Exception as error:  # noqa: BLE001 - one container must not hide the others
+                    note_failure(_PART, error, _subject(summary["Id"]))
+                    unreadable.add(labels.get(naming.TASK_ID_LABEL, ""))
             running_strays = tuple(stray for stray in strays if stray.phase is Phase.RUNNING)
-            self._notify(EngineUp(tuple(self._with_cause_of_exit(containers)), running_strays))
+            self._notify(EngineUp(tuple(self._with_cause_of_exit(containers)), running_strays, frozenset(unreadable)))
             for container in containers:
                 self.processes.add(container)
             self._sweeper.request()
@@ -202,11 +222,12 @@ class EngineWatch:
         with self._api.call(SHORT_TIMEOUT_S) as client:
             past = client.events(since=1, until=int(time.time()) + 1, decode=True, filters=self._filters("kill", "die"))
             for event in past:
-                container_id = event["Actor"]["ID"]
-                if _ends(event):
-                    signaled.add(container_id)
-                elif event["Action"] == "die":
-                    died[container_id] = container_id in signaled
+                with contained(_PART, "an event"):
+                    container_id = event["Actor"]["ID"]
+                    if _ends(event):
+                        signaled.add(container_id)
+                    elif event["Action"] == "die":
+                        died[container_id] = container_id in signaled
         up_since = min((one.since for one in containers if one.phase is Phase.RUNNING), default="")
         return [_with_cause(container, died, up_since) for container in containers]
 
@@ -296,6 +317,10 @@ def with_last_output(api: DockerApi, container: Container) -> Container:
         log = client.logs(container.id, tail=parse.LINES_SEARCHED)
         return replace(container, last_output=parse.last_lines(log))
     return container
+
+
+def _subject(container_id: str) -> str:
+    return f"container {short_id(container_id)}"
 
 
 def _ends(event: dict[str, Any]) -> bool:

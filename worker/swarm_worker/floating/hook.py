@@ -7,9 +7,11 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import IO
 
 import structlog
+from swarm_api.runtime._restarts import keep_running
 
 from swarm_worker.errors import WorkerError
 
@@ -29,7 +31,9 @@ class HookRun:
 
     def __init__(self, command: Sequence[str], hears_leader: Callable[[], bool]) -> None:
         self.failure = ""
-        self.task = asyncio.create_task(self._repeat(command, hears_leader), name="floating address hook")
+        self.task = asyncio.create_task(
+            keep_running("floating address hook", partial(self._repeat, command, hears_leader))
+        )
 
     async def _repeat(self, command: Sequence[str], hears_leader: Callable[[], bool]) -> None:
         delay_s = _FIRST_DELAY_S

@@ -66,6 +66,7 @@ class FloatingAddresses:
         finally:
             for run in self._hook_runs.values():
                 run.task.cancel()
+            self._hook_runs = {}
             for address in list(self._addresses.values()):
                 address.stop_listening()
 

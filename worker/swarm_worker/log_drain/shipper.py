@@ -6,6 +6,8 @@ from collections import deque
 from contextlib import aclosing
 from dataclasses import dataclass
 
+from swarm_api.runtime._restarts import note_failure
+
 from swarm_worker.log_drain.cursor import GapError, Line, Position, time_of
 from swarm_worker.log_drain.ledger import Bookmark, Ledger
 from swarm_worker.log_drain.order import StreamOrder, stream_of
@@ -122,6 +124,11 @@ class Shipper:
             self._on_damage(source)
         except (EngineError, OSError):
             self._fail_to_read("A log cannot be read; check Docker and the node's disk.")
+        except Exception as error:  # noqa: BLE001 - one log must not stop the others
+            note_failure("log drain", error, f"container {self._id}")
+            self._fail_to_read(
+                f"Sending a log failed unexpectedly ({type(error).__name__}); see 'swarm-cli node logs'."
+            )
         self._hold_place()
 
     async def _catch_up(self, source: Source) -> bool:

@@ -77,8 +77,9 @@ class LogKeeper:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_INTERVAL_S):
                         await self._has_grown.wait()
-        finally:
+        except asyncio.CancelledError:
             self.close()
+            raise
 
     def _bounds(self) -> Bounds:
         return Bounds.of(self._assignments.items.get(KEPT_LOGS_KEY, Assignment()).kept_logs)

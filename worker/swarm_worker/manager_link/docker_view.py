@@ -12,6 +12,7 @@ import grpc
 import structlog
 from swarm_api.docker_view_pb2 import DockerBytes
 from swarm_api.docker_view_pb2_grpc import DockerViewStub
+from swarm_api.runtime._restarts import contained
 from swarm_api.spec.docker_view import SOCKET_NAME
 
 from swarm_worker.manager_link.channels import reason_of
@@ -56,7 +57,7 @@ class DockerView:
                 await asyncio.Future()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError, grpc.aio.AioRpcError):
+        with contained("docker view"), contextlib.closing(writer), contextlib.suppress(OSError, grpc.aio.AioRpcError):
             if self._room.locked():
                 writer.write(_refusal(f"This node's socket has {MAX_CONNECTIONS} connections; close one."))
                 return

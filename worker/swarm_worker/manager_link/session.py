@@ -25,6 +25,7 @@ from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.floating_pb2 import FloatingReport
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.readings_pb2 import NodeLoad
+from swarm_api.runtime._restarts import recent_failures
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.specs_pb2 import NodeSpec
 
@@ -167,6 +168,11 @@ class Session:
         """Say whether a leader has answered so lately that the assignments are current."""
         return self.connected.is_set() and (self._heartbeats is None or time.monotonic() < self._heartbeats.overdue_at)
 
+    def notice_failures(self) -> None:
+        """Have the leader learn which parts of this daemon have failed lately, if that has changed."""
+        if recent_failures() != dict(self._reported_description.failed_parts):
+            self._agent.has_updates.set()
+
     def renew(self) -> None:
         """Open a new session because the certificate changed. Tasks are not affected."""
         self._renew.set()
@@ -234,6 +240,7 @@ class Session:
         described = NodeDescription(trusted_ca=self._trusted_ca(), floating_addresses=self._floating_reports())
         described.MergeFrom(self._agent.description)
         described.shutting_down = self.is_shutting_down
+        described.failed_parts.update(recent_failures())
         return described
 
     async def _first_message(self, call: "Call", address: str) -> object:

@@ -223,9 +223,12 @@ class NetworkReconciler:
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
         if pending:
             log.warning("networking is slow; tasks are stopped without waiting for it", generation=generation)
-            ready = self._notified.ready if self._notified else frozenset()
-            self._notify_if_changed(_State(generation, ready, (), self._network.condition, is_late=True))
-        problems = await work
+            self._release_stops(generation)
+        try:
+            problems = await work
+        except Exception:
+            self._release_stops(generation)  # the task that makes it fail must be able to go
+            raise
         self._assignments.programmed = received
         if confirmed:
             self._on_programmed(items, received)
@@ -237,6 +240,11 @@ class NetworkReconciler:
         if self._notified is None or reasons != self._notified.problems:  # what lasts is logged once
             _log(problems)
         self._notify_if_changed(_State(generation, ready, reasons, self._network.condition))
+
+    def _release_stops(self, generation: int) -> None:
+        """Let tasks stop although the networking has not applied their assignments."""
+        ready = self._notified.ready if self._notified else frozenset()
+        self._notify_if_changed(_State(generation, ready, (), self._network.condition, is_late=True))
 
     def _notify_if_changed(self, state: _State) -> None:
         if state != self._notified:

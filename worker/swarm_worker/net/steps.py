@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import TypeVar
 
+from swarm_api.runtime._restarts import note_failure
+
 from swarm_worker.net.errors import NetworkError, Problem
 
 T = TypeVar("T")
@@ -20,6 +22,10 @@ class Steps:
             step(*args)
         except (NetworkError, OSError) as error:
             self.note(error, network_id)
+            return False
+        except Exception as error:  # noqa: BLE001 - one network must not stop the others
+            note_failure("networks", error, network_id and f"network {network_id}")
+            self.note(NetworkError(f"The node failed unexpectedly ({type(error).__name__})."), network_id)
             return False
         return True
 

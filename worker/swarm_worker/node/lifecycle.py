@@ -5,6 +5,7 @@ import contextlib
 import socket
 from collections.abc import Callable
 from datetime import datetime
+from functools import partial
 from math import inf
 
 import grpc
@@ -27,6 +28,7 @@ from swarm_api.node_pb2 import (
     RestoreResponse,
     StatusResponse,
 )
+from swarm_api.runtime._restarts import keep_running, recent_failures
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.config import Config
@@ -48,7 +50,6 @@ from swarm_worker.tasks.files import TaskFiles
 LEAD_S = 60.0  # for the first manager to lead: a busy machine loads Python's modules for long
 CONNECT_S = 5.0  # how long the response to `join` waits for the node to be connected
 DRAIN_S = 60.0  # for all containers of a node that leaves
-RESTART_S = 1.0
 POLL_INTERVAL_S = 1.0  # of this machine's address
 
 log = structlog.get_logger(__name__)
@@ -353,7 +354,7 @@ class NodeLifecycle:
         self._copy = MachineCopy(identity, original_address)
         log.error("this node cannot work", reason=self._copy.explanation)
         runtime, _ = self._engine(self._config, identity.node)
-        self._running = asyncio.get_running_loop().create_task(self._copy.run(runtime))
+        self._running = asyncio.create_task(keep_running("copied machine", partial(self._copy.run, runtime)))
 
     async def _leave_as_copy(self, copy: MachineCopy) -> None:
         """Clear this machine only: the node and its place in Raft are the original's."""
@@ -432,17 +433,20 @@ class NodeLifecycle:
         self.services = NodeServices(self._config, self._store, identity, self._engine)
         self._running = asyncio.get_running_loop().create_task(self._run(self.services))
 
-    async def _run(self, services: NodeServices) -> None:
-        """Run the services; if they fail, log it and start new ones, which adopt the containers."""
-        while True:
-            try:
-                await services.run()
-            except* Exception:
-                log.exception("the node's services failed; they start again")
+    async def _run(self, first: NodeServices) -> None:
+        """Run the services. If they fail as a whole, start new ones, which adopt the containers."""
+        services, have_run = first, False
+
+        async def run_services() -> None:
+            nonlocal services, have_run
             if services is not self.services:
-                return  # stopped at the same moment: the failure hid the cancellation
-            await asyncio.sleep(RESTART_S)
-            services = self.services = NodeServices(self._config, self._store, services.identity, self._engine)
+                return  # `stop` has begun
+            if have_run:
+                services = self.services = NodeServices(self._config, self._store, services.identity, self._engine)
+            have_run = True
+            await services.run()
+
+        await keep_running("node's services", run_services)
 
 
 def _decided(wanted: OverlayEncryption.ValueType) -> OverlayEncryption.ValueType:
@@ -471,9 +475,16 @@ def _status_of(services: NodeServices) -> StatusResponse:
         engine_error=services.agent.description.engine_error,
         managers=node.managers,
         tasks=services.agent.task_count,
-        last_error=services.identity.expiry_error() or services.session.last_error,
+        last_error=services.identity.expiry_error() or services.session.last_error or _why_no_session(services),
         certificate_ends=_timestamp(services.identity.certificate_ends),
     )
+
+
+def _why_no_session(services: NodeServices) -> str:
+    """Name the parts that have failed, if the managers cannot."""
+    if services.session.connected.is_set():
+        return ""
+    return "; ".join(f"its part '{part}' has failed ({error})" for part, error in sorted(recent_failures().items()))
 
 
 def _status_while_waiting(identity: NodeIdentity) -> StatusResponse:

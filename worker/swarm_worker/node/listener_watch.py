@@ -17,6 +17,7 @@ import structlog
 from swarm_api.defaults import LISTEN_TIMEOUT_S
 from swarm_api.dispatcher_pb2 import NetworkAssignment
 from swarm_api.objects_pb2 import ImagePort, Sockets
+from swarm_api.runtime._restarts import contained
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
@@ -148,13 +149,14 @@ class ListenerWatch:
                 watched.activity = SocketActivity()
             if watched.due_s > now_s:
                 continue
-            is_of_interest = reports_sockets(record.task) or self._ingress_address(record)
-            if is_of_interest and watched.activity.calls_for_look(_counts_of(container, watched), now_s):
-                if not looks:
-                    given = await asyncio.to_thread(self._given_addresses)
-                watched.looked_up.update(*(given.get(joined.address, ()) for joined in record.task.networks))
-                await self._look(record, container, watched)
-                looks += 1
+            with contained("listeners", f"task {record.task.id}"):
+                is_of_interest = reports_sockets(record.task) or self._ingress_address(record)
+                if is_of_interest and watched.activity.calls_for_look(_counts_of(container, watched), now_s):
+                    if not looks:
+                        given = await asyncio.to_thread(self._given_addresses)
+                    watched.looked_up.update(*(given.get(joined.address, ()) for joined in record.task.networks))
+                    await self._look(record, container, watched)
+                    looks += 1
             watched.due_s = now_s + pause_s(record.sockets, now_s - watched.news_s)
         return looks
 

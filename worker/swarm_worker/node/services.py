@@ -22,9 +22,11 @@ from swarm_api import node_doctor_pb2, node_readings_pb2, transfers_pb2
 from swarm_api._kept_data import Progress, is_kept, why_kept
 from swarm_api.epochs import epoch_of
 from swarm_api.files._presence import is_there
+from swarm_api.metrics.endpoint import Endpoint
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
+from swarm_api.runtime._restarts import Work, contained, keep_running
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.config import Config, metrics_endpoint
@@ -70,7 +72,7 @@ MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine load
 KEPT_POLL_S = 1.0  # for a person to decide about the data of a manager that are kept
 LAST_REPORTS_S = 2.0
 _READY_POLL_S = 0.5
-MANAGER_POLL_S = 2.0  # for why the manager does not run
+PROBLEM_POLL_S = 2.0  # for parts that have failed, and for why the manager does not run
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
 _DRAIN = node_readings_pb2.DESCRIPTOR.services_by_name["NodeDrain"]
 _READINGS = node_readings_pb2.DESCRIPTOR.services_by_name["NodeReadings"]
@@ -201,9 +203,10 @@ class NodeServices:
             trial.setblocking(False)
             return trial.connect_ex(str(self._config.manager_socket)) == 0
 
-    async def _report_manager_problem(self) -> None:
+    async def _report_problems(self) -> None:
         while True:
-            await asyncio.sleep(MANAGER_POLL_S)
+            await asyncio.sleep(PROBLEM_POLL_S)
+            self.session.notice_failures()
             if self.manager_problem != self.agent.description.manager_problem:
                 await self.agent.describe()
 
@@ -218,33 +221,42 @@ class NodeServices:
             async with self._group:
                 self._match_role()
                 for command in self._config.commands_dir.glob("*"):  # their users were the last worker's
-                    self._spawn(hang_up(command))
+                    self._spawn("end of commands", hang_up(command))
                 self._end_interrupted_restores()
                 for note in self._config.backup_notes_dir.glob("*.json"):  # likewise
-                    self._spawn(self._resume_after_backup(note))
-                self._group.create_task(self._docker_view.run(), name="docker view")
-                self._group.create_task(self.agent.run(), name="agent")
-                self._group.create_task(self.proxy.run(), name="proxy")
-                self._group.create_task(self._certificates.run(), name="certificates")
-                self._group.create_task(self._floating.run(), name="floating")  # the agent has loaded the assignments
-                self._group.create_task(self._images.collect_garbage(), name="images")
-                self._group.create_task(self._images.keep_room(), name="room for images")
-                self._group.create_task(self._log_keeper.run(), name="kept logs")
-                self._group.create_task(self._readings.run(), name="readings")
-                self._group.create_task(self._log_drain.run(), name="log drain")
-                self._group.create_task(self._traffic.run(), name="traffic")
-                self._group.create_task(self._listener_watch.run(), name="listeners")
-                self._group.create_task(self._report_manager_problem(), name="manager's problem")
-                self._session_task = self._group.create_task(self.session.run(), name="session")
+                    self._spawn("end of backups", self._resume_after_backup(note))
+                self._group.create_task(self.agent.run(), name="agent")  # keeps its own loops running
+                for part, loop in self._loops().items():  # the agent has loaded the assignments when these begin
+                    self._keep_running(part, loop)
+                self._session_task = self._keep_running("session", self.session.run)
                 if endpoint := metrics_endpoint(self._config):
-                    from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
-
-                    serving = serve(
-                        endpoint, self._config, self.agent, self.session, self._traffic.counters, self._log_drain
-                    )
-                    self._group.create_task(serving, name="metrics")
+                    self._keep_running("metrics", partial(self._serve_metrics, endpoint))
         finally:
             await self._tunnels.close()
+
+    def _loops(self) -> dict[str, Work]:
+        return {
+            "docker view": self._docker_view.run,
+            "proxy": self.proxy.run,
+            "certificates": self._certificates.run,
+            "floating addresses": self._floating.run,
+            "unused images": self._images.collect_garbage,
+            "room for images": self._images.keep_room,
+            "kept logs": self._log_keeper.run,
+            "readings": self._readings.run,
+            "log drain": self._log_drain.run,
+            "traffic": self._traffic.run,
+            "listeners": self._listener_watch.run,
+            "problem reports": self._report_problems,
+        }
+
+    def _keep_running(self, part: str, loop: Work) -> asyncio.Task[None]:
+        return self._group.create_task(keep_running(part, loop))
+
+    async def _serve_metrics(self, endpoint: Endpoint) -> None:
+        from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
+
+        await serve(endpoint, self._config, self.agent, self.session, self._traffic.counters, self._log_drain)
 
     async def _answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """This node's answers to an RPC that came through a tunnel."""
@@ -289,7 +301,7 @@ class NodeServices:
             from swarm_worker.volumes.swap import undo_swaps  # most nodes never need it
 
             if undo_swaps(self._config.swaps_dir) and notes:
-                self._spawn(self._clear_restores(notes))
+                self._spawn("end of restores", self._clear_restores(notes))
 
     async def _clear_restores(self, notes: list[Path]) -> None:
         await (await self._container_service()).clear_restores(notes)
@@ -335,7 +347,7 @@ class NodeServices:
     # --------------------------------------------------------------------------------------------- role
 
     def _on_managers(self, addresses: tuple[str, ...]) -> None:
-        self._spawn(asyncio.to_thread(self.identity.learn_managers, addresses))
+        self._spawn("saved managers", asyncio.to_thread(self.identity.learn_managers, addresses))
 
     def _on_node(self, spec: NodeSpec) -> None:
         self._certificates.want_role(spec.role)
@@ -358,7 +370,7 @@ class NodeServices:
             self.supervisor = Supervisor(
                 command, config.manager_log_file, config.manager_pid_file, self._manager_listens
             )
-            self._supervising = self._group.create_task(self.supervisor.run(), name="manager")
+            self._supervising = self._keep_running("manager's supervisor", self.supervisor.run)
 
     async def _on_demoted(self, leader: Progress | None) -> None:
         """Stop the manager and remove its data; RenewalError if they stay.
@@ -399,8 +411,12 @@ class NodeServices:
             if supervisor:
                 await supervisor.stop()
 
-    def _spawn(self, work: Coroutine[Any, Any, object]) -> None:
-        self._group.create_task(work)
+    def _spawn(self, part: str, work: Coroutine[Any, Any, object]) -> None:
+        async def run_once() -> None:
+            with contained(part):
+                await work
+
+        self._group.create_task(run_once())
 
     # -------------------------------------------------------------------------------------------- leaving
 

@@ -79,9 +79,10 @@ class Traffic:
                 if not self._processes and not self.admin_socket.exists():
                     self._may_have_proxy.clear()
                     await self._may_have_proxy.wait()
-        finally:
+        except asyncio.CancelledError:
             for process in self._processes:
                 process.writer.close()
+            raise
 
     def notice_proxy(self) -> None:
         """Look for HAProxy again: it may have been started."""

@@ -10,16 +10,18 @@ import copy
 import os
 import signal
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
+from weakref import WeakSet
 
 import structlog
 from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_REQUEST_DRAIN_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
 from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, TASK_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
+from swarm_api.runtime._restarts import Work, keep_running, note_failure
 from swarm_api.runtime.latencies import Latencies
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
@@ -41,6 +43,7 @@ from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import Runtime, RuntimeEvent
 
 RESYNC_DELAY_S = 1.0
+REPAIR_DELAY_S = 10.0
 SAVE_DELAY_S = 0.5  # assignments often change many times in a row
 DESCRIBE_INTERVAL_S = 60.0
 STUCK_POLL_S = 2.0
@@ -84,7 +87,8 @@ class Agent:
         self.has_updates = asyncio.Event()  # there are reports, or a new description
         self.description = NodeDescription()
         self.described = asyncio.Event()
-        self._machine = Machine()
+        self._machine = Machine(self._guard)
+        self._needs_repair = asyncio.Event()
         self.contact = LeaderContact(
             (run_dir or assignments_file.path.parent) / CONTACT_FILE,
             is_needed=lambda: any(map(needs_leader, self._machine.records.values())),
@@ -128,9 +132,10 @@ class Agent:
         self._saves_at_once = asyncio.Event()  # a task that leaves load balancing waits for the file
         self._files_swept = False
         self._draining = False
+        self._has_ended = False
         self._engine_checked = asyncio.Event()
         self._step_finished = asyncio.Condition()
-        self._subscriptions: list[asyncio.Event] = []
+        self._subscriptions: WeakSet[asyncio.Event] = WeakSet()  # a loop that starts again subscribes again
 
     @property
     def engine_up(self) -> bool:
@@ -172,13 +177,10 @@ class Agent:
         self._runtime.watch(from_thread)
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._reconciler.run(), name="networks")
-                group.create_task(self._save_loop(), name="save")
-                group.create_task(self._describe_loop(), name="describe")
-                group.create_task(self._report_stuck_tasks(), name="stuck")
-                group.create_task(self.contact.check_regularly(), name="silence")
-                group.create_task(self.contact.keep_saved(), name="save-contact")
+                for part, loop_of_part in self._loops().items():
+                    group.create_task(keep_running(part, loop_of_part))
         finally:
+            self._has_ended = True
             self._runtime.close()
             for task in self._background:
                 task.cancel()
@@ -187,17 +189,53 @@ class Agent:
                 self._assignments_file.save(*self._assignments_to_save())
             self._network.close()
 
+    def _loops(self) -> dict[str, Work]:
+        return {
+            "networks": self._reconciler.run,
+            "saved assignments": self._save_loop,
+            "description": self._describe_loop,
+            "stuck tasks": self._report_stuck_tasks,
+            "task repair": self._repair_loop,
+            "silence check": self.contact.check_regularly,
+            "saved contact": self.contact.keep_saved,
+        }
+
     def post(self, event: events.Event) -> None:
         """Give the core an event, and start the effects it asks for."""
-        for effect in self._machine.handle(event):
-            self._start(effect)
+        if self._has_ended:  # the engine's threads end a little later
+            return
+        wanted: list[effects.Effect] = []
+        with self._guard():
+            wanted = self._machine.handle(event)
+        for effect in wanted:
+            with self._guard():
+                self._start(effect)
         for changed in self._subscriptions:
             changed.set()
+
+    @contextlib.contextmanager
+    def _guard(self, task_id: str = "") -> Iterator[None]:
+        """Go on after an error in the block, and have `_repair_loop` make up for what was left undone."""
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - one task must not stop the others
+            note_failure("tasks", error, task_id and f"task {task_id}")
+            self._needs_repair.set()
+
+    async def _repair_loop(self) -> None:
+        """After a failure, give the core all facts again: the assignments, and a listing of the containers."""
+        while True:
+            await self._needs_repair.wait()
+            await asyncio.sleep(REPAIR_DELAY_S)
+            self._needs_repair.clear()
+            if not self._draining:
+                self._post_assignments(repeat=False)
+            self._start(effects.Resync())
 
     def subscribe(self) -> asyncio.Event:
         """Return an event that is set whenever a record or the networking may have changed. The caller clears it."""
         changed = asyncio.Event()
-        self._subscriptions.append(changed)
+        self._subscriptions.add(changed)
         return changed
 
     def executor_with(self, needs: Iterable[Assignment], post: Callable[[events.Event], None]) -> TaskExecutor:
@@ -372,8 +410,9 @@ class Agent:
 
     def _on_background_done(self, task: "asyncio.Task[None]") -> None:
         self._background.discard(task)
-        if not task.cancelled() and task.exception():
-            log.error("a background task failed unexpectedly", exc_info=task.exception())
+        if not task.cancelled() and not self._has_ended:
+            with self._guard():
+                task.result()
 
     def _on_networks(self, event: events.NetworksApplied) -> None:
         self.has_applied.set()
@@ -393,6 +432,8 @@ class Agent:
         self.post(event)
         if isinstance(event, events.EngineUp | events.EngineDown):
             self._engine_checked.set()
+        if isinstance(event, events.EngineUp) and event.unreadable_tasks:
+            self._needs_repair.set()
         if isinstance(event, events.ContainerExited):
             record = self.record(event.task_id)
             if record is None or not record.follows_runs:  # it never starts again, and stays only for its log
@@ -414,7 +455,8 @@ class Agent:
 
     async def _describe_loop(self) -> None:
         while True:
-            await asyncio.sleep(DESCRIBE_INTERVAL_S)
+            is_described = self.described.is_set()  # no session opens before
+            await asyncio.sleep(DESCRIBE_INTERVAL_S if is_described else PROBLEM_DELAY_S)
             await self.describe()
 
     async def _report_stuck_tasks(self) -> None:

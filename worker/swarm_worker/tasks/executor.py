@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 import structlog
 from swarm_api.images.image_names import digest_in, local_name, needed_images, parse_image, pinned_name
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.runtime._restarts import note_failure
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.project_folders import filled_mounts
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
@@ -469,4 +470,7 @@ async def _outcome(task_id: str, step: Step, work: Awaitable[Container | DataFou
         return StepRefused(task_id, step, str(error))
     except OSError as error:
         return StepRefused(task_id, step, f"the node failed: {error}")
+    except Exception as error:  # noqa: BLE001 - without an outcome, the task would wait for this step for ever
+        note_failure("task steps", error, f"task {task_id}")
+        return StepDeferred(task_id, step, f"the node failed unexpectedly ({type(error).__name__})")
     return result if isinstance(result, DataFound) else StepDone(task_id, step, result)

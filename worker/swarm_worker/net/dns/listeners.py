@@ -12,12 +12,14 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
+from swarm_api.runtime._restarts import contained, note_failure
 from swarm_api.runtime.background_tasks import connection_handler
 
 from swarm_worker.net.dns import wire
 from swarm_worker.net.dns.fair_queue import FairQueue
 from swarm_worker.net.dns.responder import Responder
 
+_PART = "DNS answers"
 _TCP_IDLE_TIMEOUT_S = 10.0
 _MAX_TCP_CONNECTIONS, _MAX_TCP_CONNECTIONS_OF_ONE = 200, 20
 _IP_FREEBIND, _SO_RCVBUFFORCE = 15, 33  # the socket module has no names for them
@@ -50,7 +52,8 @@ class Datagrams:
     def _answer_some(self) -> None:
         for _ in range(_ANSWER_AT_ONCE):
             if self._queue:
-                self._queue.take()()
+                with contained(_PART):
+                    self._queue.take()()
         self._is_scheduled = bool(self._queue)
         if self._is_scheduled:
             asyncio.get_running_loop().call_soon(self._answer_some)
@@ -69,7 +72,8 @@ class Datagrams:
             task.add_done_callback(partial(self._answered, peer[0]))
 
     async def _answer_later(self, query: wire.Query, peer: tuple[str, int], bound: socket.socket, gateway: str) -> None:
-        _send(bound, await self._responder.answer_later(query, gateway, peer[0], tcp=False), peer)
+        with contained(_PART):
+            _send(bound, await self._responder.answer_later(query, gateway, peer[0], tcp=False), peer)
 
     def _answered(self, client: str, task: asyncio.Task[None]) -> None:
         self._waiting[client].discard(task)
@@ -130,6 +134,8 @@ class Listener:
                 await self._converse(reader, writer, client)
         except (OSError, asyncio.IncompleteReadError, TimeoutError, wire.MalformedPacketError) as error:
             log.debug("a TCP client went away: %s", error)
+        except Exception as error:  # noqa: BLE001 - it is logged and reported
+            note_failure(_PART, error)
         finally:
             self._connections -= Counter([client])
             writer.close()

@@ -12,16 +12,19 @@ import subprocess
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from swarm_api.files.atomic_file import open_log, write_private
 from swarm_api.node_paths import RESOLV_CONF
+from swarm_api.runtime._restarts import contained, note_failure, start_thread
 
 from swarm_worker.net.dns import resolver
 from swarm_worker.net.dns.zones import Zones
 from swarm_worker.net.errors import ResolverError
 
+_PART = "resolver watch"
 _START_TIMEOUT_S = 30.0  # it takes half a second of processor time, which a busy machine may not have soon
 _ANSWER_TIMEOUT_S = 5.0
 _POLL_INTERVAL_S = 0.02
@@ -60,6 +63,8 @@ class ResolverProcess:
             if "failed" in status:
                 raise ResolverError(f"The resolver could not load its zones: {status['failed']}.")
             self._published = zones.networks, zones.clients
+            for part, error in status.get("failed_parts", {}).items():
+                note_failure(part, ResolverError(f"{error} (see {self._log_file})"))
             errors: dict[str, str] = status["errors"]
             return errors
 
@@ -108,7 +113,7 @@ class ResolverProcess:
         if self._watch is None and not self._closed.is_set():
             self._watch = _connect(self._run_dir)
             self._watch.settimeout(None)
-            threading.Thread(target=self._watched, args=(self._watch,), name="resolver-watch", daemon=True).start()
+            start_thread(_PART, partial(self._watched, self._watch))
         return status
 
     def _status_or_none(self) -> dict[str, Any] | None:
@@ -155,7 +160,7 @@ class ResolverProcess:
                 if self._watch is not connection:
                     return  # it was stopped or replaced on purpose
                 self._unwatch()
-                with contextlib.suppress(ResolverError):
+                with contained(_PART):
                     self._ensure()
                     return
                 self._watch = connection  # not restarted yet: the next round tries again

@@ -27,6 +27,7 @@ import zlib
 from pathlib import Path
 from typing import Any
 
+from swarm_api.runtime._restarts import keep_running, recent_failures
 from swarm_api.runtime.background_tasks import connection_handler
 
 from swarm_worker.net.dns.listeners import Datagrams, Listener
@@ -96,7 +97,13 @@ class Resolver:
                 await self.bind()
 
     def status(self) -> dict[str, Any]:
-        return {"version": self._version, "pid": os.getpid(), "sequence": self._sequence, "errors": self._errors}
+        return {
+            "version": self._version,
+            "pid": os.getpid(),
+            "sequence": self._sequence,
+            "errors": self._errors,
+            "failed_parts": recent_failures(),
+        }
 
     def given_addresses(self) -> dict[str, list[str]]:
         """Return the virtual IPs that each of the node's tasks was given, by its address."""
@@ -187,7 +194,7 @@ async def serve(run_dir: Path, resolv_conf: Path, port: int) -> None:
     pid_file = PidFile(run_dir)
     await pid_file.take()
     control = await _control_server(run_dir, Control(resolver, stopped))
-    binds = asyncio.create_task(resolver.retry_binds())
+    binds = asyncio.create_task(keep_running("DNS sockets", resolver.retry_binds))
     log.info("serving, version %s", version())
     await stopped.wait()
     binds.cancel()
