@@ -206,7 +206,7 @@ def _groups(view: View, names: set[str]) -> list[list[Covered]]:
             chosen.update((name_of(inner), covered.copy.node_id) for inner in inner_volumes(view, covered.volume))
     return [
         group
-        for group in taken_together(view, covered_copies(view))
+        for group in taken_together(covered_copies(view))
         if any((name_of(covered.volume), covered.copy.node_id) in chosen for covered in group)
     ]
 

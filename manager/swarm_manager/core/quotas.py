@@ -12,7 +12,6 @@ from swarm_api.defaults import MAX_STATE_BYTES
 from swarm_api.kinds import VOLUME, Stored, name_of
 from swarm_api.namespaces import is_in, namespace_of
 from swarm_api.objects_pb2 import Cluster, Service, Stack, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.written_data import written_data
@@ -92,8 +91,6 @@ def growths(view: View, old: Sequence[Stored], new: Sequence[Stored]) -> Iterato
 
     The state may grow beyond a limit by what the managers record of a change that asks for nothing more.
     """
-    if cluster_version(view.cluster) < Release(0, 4):  # until then, no admin could raise the limit
-        return
     new = [_with_replaced_spec(view, obj) for obj in new]
     new = [*new, *_coming_records(view, new)]
     names = set(map(charged_name, new))
@@ -120,9 +117,8 @@ def about_state_size(view: View) -> Iterator[str]:
     sizes = ((usage_of(view, name).state_bytes, name) for name in view.footprints if name == namespace_of(name) != "")
     largest = [f"{size(taken)} in namespace {name}" for taken, name in heapq.nlargest(_NAMED_NAMESPACES, sizes)]
     where = f" ({', '.join(largest)})" if largest else ""
-    when = "once the upgrade is finalized, " if cluster_version(view.cluster) < Release(0, 4) else ""
     yield (
-        f"The state takes {size(used)}{where}, and {when}nothing can be added beyond {size(limit)}: remove or scale "
+        f"The state takes {size(used)}{where}, and nothing can be added beyond {size(limit)}: remove or scale "
         "down what is not needed or, if the managers have the memory, have an admin run 'swarm-cli cluster update "
         f"--max-state-size {size_argument(2 * used)}'."
     )

@@ -83,7 +83,7 @@ class BackupRunner:
         changes = ChangeSetBuilder()
         for volume in stopped_for(view, Work.BACKUP, stopped):
             changes.update(volume)
-        changed = (self._changed_series(view, group) for group in taken_together(view, copies))
+        changed = (self._changed_series(view, group) for group in taken_together(copies))
         for group in islice(filter(None, changed), _CHANGES_AT_ONCE):
             for series in group:
                 changes.update(series)

@@ -12,7 +12,7 @@ from swarm_api.route_certificates_pb2 import Certificate
 from swarm_api.security.identity import CertificateError
 
 from swarm_manager.ca.route_certificates import Bundle, create_route_ca, issue, read_bundle, time_text
-from swarm_manager.core.certificates import needs, orders, shares, wildcards
+from swarm_manager.core.certificates import needs, shares, wildcards
 from swarm_manager.core.routes.table import route_table, secrets_of_routes
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -63,9 +63,8 @@ class CertificateKeeper:
         for host, need in needed.items():
             stored = unused.pop(needs.certificate_id(host), None) or needs.blank_certificate(host)
             changed = copy_of(stored)
-            if orders.has_order_features(cluster):
-                changed.namespace = shares.paying_namespace(need.owner, granted)
-                wildcards.borrow(changed, wildcards.wildcard_over(view, needed, host), cluster, self._wall_s())
+            changed.namespace = shares.paying_namespace(need.owner, granted)
+            wildcards.borrow(changed, wildcards.wildcard_over(view, needed, host), cluster, self._wall_s())
             self._provide(view, cluster, changed, need)
             if changed != stored:
                 changes.update(changed)

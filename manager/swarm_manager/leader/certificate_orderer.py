@@ -90,7 +90,7 @@ class _Job:
         self._cluster = cluster_of(self._store.snapshot)
         self._host = host_of(self._store.snapshot.certificates[certificate_id])
         self._is_wildcard = self._host.startswith("*.")
-        self._has_choice = bool(shared.hook.path) and not self._is_wildcard and orders.has_order_features(self._cluster)
+        self._has_choice = bool(shared.hook.path) and not self._is_wildcard
 
     def is_obsolete(self) -> bool:
         """Return whether the host or the settings that the job began with are gone."""
@@ -161,7 +161,7 @@ class _Job:
         try:
             async with open_session(self._cluster.acme, self._shared.request_timeout_s) as session:
                 issued = await self._order(session, challenge)
-                await self._commit(lambda stored: orders.succeed(stored, issued, self._now_s(), self._cluster))
+                await self._commit(lambda stored: orders.succeed(stored, issued, self._now_s()))
                 _log.info("a certificate was issued", host=self._host, issuer=issued.issuer)
                 await self._ask_for_advice(session)
         except OrderError as error:

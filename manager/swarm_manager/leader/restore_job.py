@@ -26,10 +26,10 @@ from swarm_api.spec._disconnect import MAX_TIMEOUT_S
 from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
 from swarm_manager.core.backups.default_tests import RETRY_S, put_off
 from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
-from swarm_manager.core.backups.loaders import loader_of, loads_live, nodes_stage
+from swarm_manager.core.backups.loaders import loader_of, loads_live
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.recipes import PARTIAL_LOAD
-from swarm_manager.core.backups.restarts import awaited_task, unstarted_tasks, waits_after_files
+from swarm_manager.core.backups.restarts import awaited_task, unstarted_tasks
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
 from swarm_manager.core.backups.runs import tasks_with
@@ -195,13 +195,9 @@ class RestoreJobs:
                     break
 
     async def _copy(self, group: list[BackupSeries]) -> None:
-        if group and nodes_stage(self.store.snapshot):
+        if group:
             await self._stage(group[0].restore.node_id, self._staging(group), group)
             await self._change(group, _note_written)
-            return
-        for series in group:
-            await self._call(series.restore.node_id, "RestoreSnapshot", self._writing(series), series)
-            await self._change([series], _note_written)
 
     async def _stage(self, node_id: str, request: StageRestoreRequest, group: list[BackupSeries]) -> None:
         """Follow the node's work. The swap is committed first, so a restore that was cancelled has changed nothing."""
@@ -235,7 +231,7 @@ class RestoreJobs:
         group = self._group(restore_id)
         self._check(group)
         # A live load waits for its task anyway, and its failure is not one of the files.
-        files_wait = waits_after_files(view) and not any(loads_live(series.restore) for series in group)
+        files_wait = not any(loads_live(series.restore) for series in group)
         for companion in placed_companions(view, group, changes.now):
             changes.update(companion)
         for series in map(copy_of, group):

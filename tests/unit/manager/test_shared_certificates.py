@@ -39,7 +39,7 @@ async def attempt(store, host, problem=""):
     if problem:
         orders.fail(certificate, problem, now_s, is_outage=False, retry_after_s=0)
     else:
-        orders.succeed(certificate, issue(OTHER_CA, host, now_s), now_s, cluster)
+        orders.succeed(certificate, issue(OTHER_CA, host, now_s), now_s)
     store.put(certificate)
     return pem_of(certificate.acme)
 

@@ -14,7 +14,6 @@ import re
 from swarm_api.kinds import SERVICE
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Cluster, Service, Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.states import is_at_rest
 
@@ -102,7 +101,7 @@ def end_of_recreate(view: View, new: Service) -> tuple[View, Service] | None:
 
 def _service_name(asked: str, project: str, cluster: Cluster | None, allowed: Grants) -> str:
     inside = _in_namespace(asked, project, cluster)
-    if cluster_version(cluster) < Release(0, 4) or not allowed.may("create", SERVICE.noun, inside):
+    if not allowed.may("create", SERVICE.noun, inside):
         return asked
     if not allowed.may("create", SERVICE.noun, asked):
         return inside

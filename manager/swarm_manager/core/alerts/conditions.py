@@ -7,7 +7,6 @@ from swarm_api.alert_state_pb2 import Alert
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.naming import node_name
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, OverviewChange, Problem
-from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_rebooting, is_restarting
 from swarm_api.types_pb2 import Remedy
 
@@ -99,18 +98,12 @@ def _alert(view: View, problem: Problem, scope: Scope) -> Alert:
         title=plain_line(problem.title),
         reason=plain_line(reason),
         remedy=plain_line(f"{problem.remedy.action} {sentence(problem.remedy.cli)}"),
+        log_task_id=problem.log_task_id,
+        cause_id=problem.cause_id,
     )
-    version = cluster_version(view.cluster)
-    if version >= Release(0, 4):  # a manager of 0.3 would show these to everyone
-        alert.log_task_id, alert.cause_id = problem.log_task_id, problem.cause_id
-    if version >= Release(0, 5):  # one of 0.4 knows only the names of a lost node, and sends nothing late
-        copy_names(problem, alert)
-        if problem.cause_id:
-            alert.is_held_back = True
-    elif version >= Release(0, 4) and problem.kind == "node_down":
-        alert.down_services[:] = problem.down_services
-        alert.down_sites.update(problem.down_sites)
-        alert.dependent_sites.update(problem.dependent_sites)
+    copy_names(problem, alert)
+    if problem.cause_id:
+        alert.is_held_back = True
     alert.told_services[:] = alert.down_services
     return alert
 

@@ -48,6 +48,6 @@ def _tell_news(alerting: Alerting, alert: Alert, present: Alert, wall_s: int) ->
 
 
 def _told_by_own_alerts(alerting: Alerting) -> set[str]:
-    """Name the services of whose errors people have heard already, such as from a leader of 0.4."""
+    """Name the services of whose errors people have heard already."""
     sent = (alert for alert in alerting.open if alert.announced and not alert.is_held_back)
     return {alert.subject for alert in sent if alert.is_error and alert.subject_kind == SERVICE.noun}

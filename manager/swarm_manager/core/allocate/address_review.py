@@ -10,14 +10,13 @@ from swarm_api.objects_pb2 import Network, Service
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_at_rest
+from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import EndpointSpec
 
 from swarm_manager.core.allocate.addresses import usable_range
 from swarm_manager.core.allocate.fixed_addresses import (
     chosen_addresses,
     is_given_away,
-    may_share_addresses,
     needs_its_addresses,
     services_with_addresses,
 )
@@ -47,7 +46,7 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
         if len(rivals) == 1:
             continue
         running = {rival.id for rival in rivals if needs_its_addresses(view, rival)}
-        if not _can_take_turns(view, network, rivals):
+        if not _can_take_turns(network, rivals):
             yield f"Two services would have the address {address} in {name_of(network)}; choose another for one."
         elif len(running) > 1 and running & started:
             yield (
@@ -56,10 +55,10 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
             )
 
 
-def _can_take_turns(view: View, network: Network, rivals: list[Service]) -> bool:
+def _can_take_turns(network: Network, rivals: list[Service]) -> bool:
     """Say whether all are containers with the same addresses: nodes know one IPv6 address for each IPv4 address."""
     choices = {chosen_addresses(rival.spec.task, network.id) for rival in rivals}
-    return len(choices) == 1 and all(may_share_addresses(view, rival) for rival in rivals)
+    return len(choices) == 1 and all(map(is_standalone, rivals))
 
 
 def without_unusable_addresses(view: View, spec: ServiceSpec) -> tuple[ServiceSpec, list[str]]:

@@ -28,7 +28,6 @@ from swarm_manager.core.allocate.addresses import free_address, free_count, pool
 from swarm_manager.core.allocate.fixed_addresses import (
     dual_stack,
     fixed_address_of,
-    may_share_addresses,
     reserve_fixed_addresses,
     take_over,
 )
@@ -251,7 +250,7 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
         return "", f"Network {name} has no subnet: {reason}."
     if fixed := fixed_address_of(network, task):
         awaits_turn = task.turn and task.desired_state < TASK_STATE_RUNNING
-        claims_at_start = awaits_turn or (is_at_rest(task) and may_share_addresses(txn, task))
+        claims_at_start = awaits_turn or (is_at_rest(task) and is_standalone(task))
         if claims_at_start or take_over(txn, network, fixed.address):
             return fixed.address, ""
         return "", f"Its address {fixed.address} in network {name} is still in use by another task."

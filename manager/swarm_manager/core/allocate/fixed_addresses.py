@@ -11,7 +11,6 @@ from ipaddress import IPv6Address
 
 from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_TASK, FixedAddress, Network, Service, Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_ended, is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
@@ -73,11 +72,6 @@ def fixed_address_of(network: Network, task: Task) -> FixedAddress | None:
     return next((f for f in network.fixed_addresses if f.service_id == task.service_id and f.address), None)
 
 
-def may_share_addresses(view: View, owner: Service | Task) -> bool:
-    """Say whether it may name the address of another container."""
-    return is_standalone(owner) and cluster_version(view.cluster) >= Release(0, 4)
-
-
 def needs_its_addresses(view: View, service: Service) -> bool:
     """Say whether a standalone container runs, or is about to."""
     tasks = [task for task in view.tasks_of_service(service.id).values() if is_live(task)]
@@ -108,7 +102,7 @@ def take_over(txn: PlanningTransaction, network: Network, address: str) -> bool:
     holder = _task_with(txn, network, address)
     if holder is None:
         return address not in txn.used_addresses(network.id)
-    if may_share_addresses(txn, holder) and _is_idle(txn, holder):
+    if is_standalone(holder) and _is_idle(txn, holder):
         yielding = copy_of(holder)
         for attachment in yielding.networks:
             attachment.unclaimed |= attachment.network_id == network.id

@@ -80,7 +80,6 @@ def _load(question: FollowReadingsRequest, answer: ReadingsPart | None, steps: i
     if answer is None or answer.now_ms // (1000 * USAGE_STEP_S) - answer.last_step > _LATE_STEPS:
         return None
     if question.of_routes:  # a route has gaps until its first request on that node
-        counts = answer.points.arrivals or answer.points.requests  # a node of 0.5 counts only answers
-        return sum(max(count, 0) for count in counts[-steps:]) / (steps * USAGE_STEP_S)
+        return sum(max(count, 0) for count in answer.points.arrivals[-steps:]) / (steps * USAGE_STEP_S)
     millicpus = [point for point in answer.points.millicpus[-steps:] if point >= 0]
     return fmean(millicpus) / 1000 if millicpus else None

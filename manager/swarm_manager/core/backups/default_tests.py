@@ -16,7 +16,6 @@ from swarm_api.backup_restore_state_pb2 import BackupTest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
 from swarm_manager.core.backups.loaders import loader_for
@@ -38,11 +37,6 @@ _REST_FACTOR = 10
 _CHANGING = (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED)
 
 
-def runs_default_tests(view: View) -> bool:
-    """Say whether the cluster begins any. Nodes of 0.4 would let one fill their disk."""
-    return cluster_version(view.cluster) >= Release(0, 5) and not is_rehearsal(view)
-
-
 def is_steady(service: Service) -> bool:
     """Say whether the service is meant to run, and no deploy is changing it."""
     is_off = service.pending_delete or is_stopped(service.spec) or is_scaled_to_zero(service.spec)
@@ -60,7 +54,7 @@ def default_test_changes(view: View, copies: Sequence[Covered], fresh_id: str, n
     """Return the series whose default tests end now, or else one whose default test begins."""
     if ended := [*_giving_way(view, copies, now_s), *_opted_out(copies)]:
         return ended
-    if not runs_default_tests(view) or any(series.test.id for series in view.backup_series.values()):
+    if is_rehearsal(view) or any(series.test.id for series in view.backup_series.values()):
         return []
     due = [covered for covered in copies if _is_due(view, covered, now_s)]
     for covered in sorted(due, key=lambda covered: covered.series.test.started_s if covered.series else 0):

@@ -13,7 +13,6 @@ from swarm_api.node_backups_pb2 import TaskCommand
 from swarm_api.node_claims import machine_hostname
 from swarm_api.node_restores_pb2 import DumpLoader
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, of_kind
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
@@ -63,13 +62,8 @@ class Loader:
         """Return it with all that its node needs."""
         task = copy_of(self.task)
         task.id = task_id
-        keeps_new_volumes = _keeps_new_volumes(view, view.services[task.service_id])
+        keeps_new_volumes = _keeps_new_volumes(view.services[task.service_id])
         return DumpLoader(task=task, needs=needs_of(view, task), keeps_new_volumes=keeps_new_volumes)
-
-
-def nodes_stage(view: View) -> bool:
-    """Say whether all nodes have the calls of node_restores.proto."""
-    return cluster_version(view.cluster) >= Release(0, 4)
 
 
 def loads_live(restore: BackupRestore) -> bool:
@@ -86,16 +80,16 @@ def restored_hostnames(series: BackupSeries) -> dict[str, str]:
 def is_made_by_load(view: View, volume: Volume, node_id: str) -> bool:
     """Say whether a load makes a new volume in place of this anonymous one, whose copy on that node is lost."""
     service, copy = view.named(SERVICE, volume.anonymous.service), copy_on(volume, node_id)
-    if service is None or copy is None or not (_keeps_new_volumes(view, service) and is_in_dump(view, volume)):
+    if service is None or copy is None or not (_keeps_new_volumes(service) and is_in_dump(view, volume)):
         return False
     is_up = node_id in view.nodes and view.nodes[node_id].status.state == NODE_STATE_READY
     is_lost = not is_up or copy.state in BLOCKED
     return is_lost and not any(map(is_restoring, series_named(view, name_of(volume))))
 
 
-def _keeps_new_volumes(view: View, service: Service) -> bool:
-    """Say whether the next task gets what a node makes for a load. A leader of 0.4 would not record that."""
-    return cluster_version(view.cluster) >= Release(0, 5) and not is_job(service.spec) and not is_standalone(service)
+def _keeps_new_volumes(service: Service) -> bool:
+    """Say whether the next task gets what a node makes for a load."""
+    return not is_job(service.spec) and not is_standalone(service)
 
 
 def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
@@ -107,7 +101,7 @@ def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
 def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
     """As `loader_of`, for a copy."""
     service, policy, node = view.named(SERVICE, covered.service), covered.policy, view.nodes.get(node_id)
-    if not (nodes_stage(view) and service and node and policy and policy.load.command):
+    if not (service and node and policy and policy.load.command):
         return None
     task = _task(view, service, covered, node)
     spec = copy_of(task.spec)

@@ -6,7 +6,6 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest
 from swarm_api.objects_pb2 import Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
@@ -17,13 +16,12 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
-def taken_together(view: View, copies: Sequence[Covered]) -> list[list[Covered]]:
+def taken_together(copies: Sequence[Covered]) -> list[list[Covered]]:
     """Group the copies that are backed up while the same tasks rest. Each other copy is a group of its own."""
-    can_join = cluster_version(view.cluster) >= Release(0, 4)
     resting = []
     alone = []
     for covered in copies:
-        if can_join and covered.policy and covered.policy.consistency:
+        if covered.policy and covered.policy.consistency:
             resting.append(covered)
         else:
             alone.append([covered])
@@ -108,7 +106,7 @@ def skipped_moments(series: BackupSeries, chosen: BackupRecord, at_s: int) -> It
 
 def mismatch_warnings(view: View, restored: Mapping[str, BackupRecord]) -> Iterator[str]:
     """Warn of data that belong together and do not get one moment. `restored` has each backup by its series' id."""
-    for group in taken_together(view, covered_copies(view)):
+    for group in taken_together(covered_copies(view)):
         records = [restored.get(covered.series.id) if covered.series else None for covered in group]
         moments = {record.moment_id if record else "" for record in records}
         if len(group) > 1 and any(records) and (len(moments) > 1 or "" in moments):

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
@@ -17,11 +16,6 @@ from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.state.snapshot import View
 
 _STARTED = (TASK_STATE_RUNNING, TASK_STATE_COMPLETE)
-
-
-def waits_after_files(view: View) -> bool:
-    """Say whether a restore of files may wait, too. A leader of 0.5 would take it for the load of a dump."""
-    return cluster_version(view.cluster) >= Release(0, 6)
 
 
 def unstarted_tasks(view: View, restore: BackupRestore) -> list[Task]:

@@ -38,7 +38,6 @@ from swarm_manager.core.data.folders import is_used_elsewhere
 from swarm_manager.core.data.volume_work import Work, stopped_for, why_held, work_on
 from swarm_manager.core.orchestrate.volumes.lost_copies import restored
 from swarm_manager.core.schedule.copy_backups import has_backup
-from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -50,7 +49,6 @@ class Pick(enum.Enum):
 
     UNDISPUTED = enum.auto()  # the latest if it is good, and else none
     LAST_GOOD = enum.auto()
-    LATEST = enum.auto()  # also a doubtful one, as release 0.3 did
 
 
 def record_at(
@@ -66,12 +64,12 @@ def record_at(
     if not in_time:
         raise RestoreError(f"The oldest backup of {name_of(series)} is of {_time(records[0])}; give a later time.")
     good = [record for record in in_time if not record.doubts]
-    if not good and pick is not Pick.LATEST:
+    if not good:
         command = f"swarm-cli backups restore {quote(name_of(series))} --snapshot {in_time[-1].snapshot_id}"
         subject = f"{name_of(series)} has only doubtful backups{' up to that time' if at_s else ''}"
         raise RestoreError(f"{subject}; to use the latest anyway, run '{command}'.")
-    chosen = in_time[-1] if pick is Pick.LATEST else latest_whole(view, good)
-    if pick is not Pick.LAST_GOOD:
+    chosen = latest_whole(view, good)
+    if pick is Pick.UNDISPUTED:
         _refuse_passing_over(series, chosen, in_time[-1], at_s)
     return chosen
 
@@ -121,7 +119,6 @@ def begin(
     follows_failed_load = lacks_dump(series)
     restore.CopyFrom(asked)
     restore.live |= covered.is_replicated  # other files under one replica would never reach the rest
-    restore.live |= has_service_of_0_3(view, covered) and can_load_live(view, covered)
     restore.follows_failed_load = follows_failed_load
     restore.message = "Waiting for its turn."
     restore.epoch = view.cluster.restoration.epoch if view.cluster else 0
@@ -135,20 +132,6 @@ def begin(
         _require_loader(view, covered)
     check(view, restore)
     return series
-
-
-def has_service_of_0_3(view: View, covered: Covered) -> bool:
-    """Say whether the copy's `x-backup` means what it did in release 0.3."""
-    service = view.named(SERVICE, covered.service)
-    return service is not None and is_of_0_3(view, service.id)
-
-
-def can_load_live(view: View, covered: Covered) -> bool:
-    """Say whether the copy's service is to run, and has a `load` of its own."""
-    service, policy = view.named(SERVICE, covered.service), covered.policy
-    if service is None or policy is None or policy.database or not policy.load.command:
-        return False
-    return not (is_stopped(service.spec) or is_scaled_to_zero(service.spec))
 
 
 def needs_no_restore(view: View, covered: Covered) -> bool:

@@ -7,7 +7,6 @@ from swarm_api.backup_state_pb2 import BackupOutcome, BackupRecord, BackupRun, B
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import MAX_KEPT
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import is_folder
@@ -55,7 +54,7 @@ def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> B
         spec.outer_data = outer_data(view, volume)
     if covered.policy:
         spec.replicated = covered.policy.replicated
-    if cluster_version(view.cluster) >= Release(0, 4) and copy.node_id:
+    if copy.node_id:
         follow_copy(series, copy, covered.mark)
         # A backup that is under way may have begun before the copy was complete.
         may_follow = has_other_data(series, covered.mark) and not series.HasField("run")

@@ -15,7 +15,7 @@ from swarm_manager.core.backups.restore_places import (
     left_files,
     mounted_together,
 )
-from swarm_manager.core.backups.restores import Pick, begin, end, has_service_of_0_3, lacks_dump, needs_no_restore
+from swarm_manager.core.backups.restores import begin, end, lacks_dump, needs_no_restore
 from swarm_manager.core.backups.timing import next_time_s
 from swarm_manager.core.orchestrate.volumes.lost_copies import missed_since_ns
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good
@@ -66,7 +66,7 @@ def _begun(view: View, group: Sequence[Covered], asked: BackupRestore) -> Iterat
     asked.node_id = choose_node(view, group, destinations(view))
     for covered in group:
         asked.privileged = policy_of(view.cluster, covered.service)[0] == PRIVILEGE_POLICY_PRIVILEGED
-        yield begin(view, covered, asked, pick=Pick.LATEST if has_service_of_0_3(view, covered) else Pick.UNDISPUTED)
+        yield begin(view, covered, asked)
 
 
 def _refused(group: Sequence[Covered], asked: BackupRestore, why: str) -> Iterator[BackupSeries]:

@@ -20,7 +20,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S, runs_default_tests
+from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
@@ -28,6 +28,7 @@ from swarm_manager.core.backups.sharing import is_served_by, why_unshared
 from swarm_manager.core.backups.state_copies import awaits_state
 from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.backups.unattended import last_loaded_s
+from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.schedule.copy_backups import last_good
 from swarm_manager.core.state.compat import is_cancelled_restore
 from swarm_manager.core.state.snapshot import View
@@ -213,7 +214,7 @@ def _of_loads(
 ) -> Iterator[Fault]:
     """Judge a database whose dumps have never loaded, or whose default tests have been put off for over a day."""
     test = series.test
-    if policy is None or not policy.database or policy.never_tested or not runs_default_tests(view):
+    if policy is None or not policy.database or policy.never_tested or is_rehearsal(view):
         return
     if good is None or not good.is_dump or test.error:
         return

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator
 from enum import Enum, auto
 
 from swarm_api.objects_pb2 import Cluster
-from swarm_api.releases import Release, cluster_version
 from swarm_api.route_certificates_pb2 import AcmeConfig, AcmeOrder, Certificate, CertifiedKey
 from swarm_api.routing_pb2 import RoutingConfig
 
@@ -32,11 +31,6 @@ class Challenge(Enum):
     HTTP = auto()
     DNS = auto()
     DNS_FOR_NOW = auto()  # because the name check fails
-
-
-def has_order_features(cluster: Cluster) -> bool:
-    """Return whether all managers know shared wildcards, shares of orders, and DNS challenges for any name."""
-    return cluster_version(cluster) >= Release(0, 4)
 
 
 def agenda(view: View) -> Iterator[tuple[str, float]]:
@@ -150,10 +144,10 @@ def fail(certificate: Certificate, problem: str, now_s: int, *, is_outage: bool,
         order.url, order.key_pem = "", b""
 
 
-def succeed(certificate: Certificate, issued: CertifiedKey, now_s: int, cluster: Cluster | None = None) -> None:
+def succeed(certificate: Certificate, issued: CertifiedKey, now_s: int) -> None:
     """Record the new certificate. A pause remains, in case the CA calls every certificate due at once."""
     order = certificate.order
-    if cluster is not None and has_order_features(cluster) and not is_renewal(certificate, order.directory):
+    if not is_renewal(certificate, order.directory):
         order.first_issued_s = now_s
     certificate.acme.CopyFrom(issued)
     certificate.acme.source, certificate.acme.generation = order.directory, order.generation

@@ -2,7 +2,6 @@
 
 from swarm_api._machine_copies import REPORT_PERIOD_S
 from swarm_api.objects_pb2 import Node
-from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.core.cluster.heartbeats import down_after_ns, period_ns
 from swarm_manager.core.state.objects import copy_of
@@ -16,7 +15,7 @@ _MISSED_HEARTBEATS = 3
 def with_copy(view: View, node_id: str, address: str, now_ns: int) -> Node | None:
     """Return the node with a copy at this address, or with none if it is empty; None if there is nothing to store."""
     node = view.nodes.get(node_id)
-    if node is None or cluster_version(view.cluster) < Release(0, 6):
+    if node is None:
         return None
     changed = copy_of(node)
     changed.ClearField("machine_copy")

@@ -5,7 +5,6 @@ from fnmatch import fnmatchcase
 from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.project_folders import folder_of_volume
@@ -23,11 +22,6 @@ Copy = Volume.NodeData
 BLOCKED = frozenset({Copy.STATE_MISSING, Copy.STATE_OCCUPIED})
 
 _by_project_folder = Lookup(VOLUME, lambda volume: filter(None, [folder_of_volume(name_of(volume))]))
-
-
-def checks_data(view: View) -> bool:
-    """Say whether all nodes and managers know the ids of copies: a leader of 0.2 would not keep them up to date."""
-    return cluster_version(view.cluster) >= Release(0, 3)
 
 
 def copy_on(volume: Volume | None, node_id: str) -> Copy | None:

@@ -14,7 +14,6 @@ from collections.abc import Iterable, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import files_digest, first_volume, folder_of_volume, inherit_folder, open_folders
@@ -32,11 +31,6 @@ from swarm_manager.core.state.snapshot import View
 _by_folder = Lookup(
     SERVICE, lambda service: filter(None, (mount.project_folder for mount in service.spec.task.container.mounts))
 )
-
-
-def knows_checkouts(view: View) -> bool:
-    """Say whether all nodes read what git knows of sent files."""
-    return cluster_version(view.cluster) >= Release(0, 6)
 
 
 def volume_mounts(folder: str) -> tuple[Mount, Mount]:

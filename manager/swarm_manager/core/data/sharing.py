@@ -16,7 +16,6 @@ from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, of_kind
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 from swarm_api.spec.modes import has_one_task, is_on_every_node, is_scaled_to_zero, is_stopped
@@ -100,11 +99,11 @@ def first_groups(view: View, volume: str) -> list[list[Service]]:
 
 
 def begins_shared(view: View, volume: str, task: Task) -> bool:
-    """Say whether a volume whose first copy the task makes is a shared one. A leader of 0.6 would not know the mark."""
+    """Say whether a volume whose first copy the task makes is a shared one."""
     groups = (group for group in first_groups(view, volume) if any(user.id == task.service_id for user in group))
     # A service that was deployed while the task waited comes after it.
     together = [user for user in next(groups, []) if ns(user.meta.created_at) <= ns(task.meta.created_at)]
-    return cluster_version(view.cluster) >= Release(0, 7) and len(together) > 1
+    return len(together) > 1
 
 
 def is_declared_shared(view: View, volume: str) -> bool:

@@ -19,7 +19,6 @@ from swarm_api.backup_state_pb2 import BackupSeries, BackupSeriesSpec
 from swarm_api.control_pb2 import StackChange
 from swarm_api.kinds import BACKUP_SERIES, VOLUME, name_of
 from swarm_api.objects_pb2 import Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import canonical, data_name
 from swarm_api.specs_pb2 import Standalone
 
@@ -106,9 +105,8 @@ def _means_backups(view: View, label: str, name: str, may_see: MaySee) -> bool:
 
 
 def has_shown_names(view: View) -> bool:
-    """Say whether there are such names. An earlier leader would not understand them."""
-    has_anonymous = bool(_volumes.ids_by_key(view) or _series.ids_by_key(view))
-    return has_anonymous and cluster_version(view.cluster) >= Release(0, 5)
+    """Say whether there are such names."""
+    return bool(_volumes.ids_by_key(view) or _series.ids_by_key(view))
 
 
 def in_words(view: View, sentence: str, may_see: MaySee = lambda _: True) -> str:

@@ -40,7 +40,6 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import (
     BLOCKED,
     Copy,
-    checks_data,
     copies_of,
     copy_on,
     expectation,
@@ -297,8 +296,6 @@ def record_volumes(txn: PlanningTransaction, tasks: Iterable[Task]) -> None:
 
 def expected_data(view: View, task: Task) -> list[ExpectedData]:
     """Return what the task's node must find, once its volumes are recorded."""
-    if not checks_data(view):
-        return []
     # A volume with options only names data that lie elsewhere, and the engine fails without them.
     names = (mount.source for mount in local_mounts(task, view.nodes[task.node_id]) if not mount.volume_driver_opts)
     copies = {name: copy_on(view.named(VOLUME, name), task.node_id) for name in names}
@@ -320,7 +317,7 @@ def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Tas
         volume.ClearField("is_shared")
         if begins_shared(txn, mount.source, task):
             volume.is_shared = True
-    is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
+    is_checked = not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
     replaced = [copy for copy in volume.data if len(volume.data) == 1 or has_claim(copy, claim_of(task))]
     for copy in replaced:

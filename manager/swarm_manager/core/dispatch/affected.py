@@ -17,7 +17,6 @@ from swarm_manager.core.dispatch.network_part import (
     default_hostname,
     has_names,
     is_unproven_member,
-    names_unready_tasks,
 )
 from swarm_manager.core.dispatch.ports import had_other_ports, port_keys
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
@@ -113,8 +112,6 @@ def _concerned(old: View, new: View, events: Iterable[Event]) -> tuple[set[str],
             nodes |= _nodes_with_other_log_drain(old, new)
             if kept_logs_assignments(old) != kept_logs_assignments(new):
                 nodes.update(new.nodes)
-            if names_unready_tasks(old) != names_unready_tasks(new):
-                networks.update(new.networks)
             if floating_addresses(old) or floating_addresses(new):
                 nodes.update(new.nodes)
         elif isinstance(obj, Network):

@@ -20,7 +20,6 @@ from swarm_api.naming import (
 )
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import (
@@ -33,7 +32,6 @@ from swarm_manager.core.dispatch.assignment_set import (
     Part,
 )
 from swarm_manager.core.dispatch.ports import had_other_ports, port_assignment, port_keys
-from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.objects import (
     has_started,
     is_assigned,
@@ -57,7 +55,7 @@ class NetworkPart:
     """A network's part, and all of the state that it was computed from."""
 
     network: Network
-    settings: tuple[bool, ...]
+    is_encrypted: bool
     part: Part = NO_PART
     nodes: Mapping[str, Node] = field(default_factory=dict)
     tasks: Mapping[str, Task] = field(default_factory=dict)
@@ -67,14 +65,14 @@ class NetworkPart:
 
 def network_part(view: View, network: Network, before: NetworkPart | None) -> NetworkPart:
     """Compute the network's part, with the help of that of any other snapshot."""
-    settings = (is_encrypted(view.cluster, network), names_unready_tasks(view))
-    if before is None or before.network is not network or before.settings != settings:
-        before = NetworkPart(network, settings)
+    encrypted = is_encrypted(view.cluster, network)
+    if before is None or before.network is not network or before.is_encrypted != encrypted:
+        before = NetworkPart(network, encrypted)
     services = _services_of(view, network)
     changed = differing_keys(before.services, services) | before.removed_services
     return NetworkPart(
         network,
-        settings,
+        encrypted,
         part=before.part.updated(dict(_changes(view, before, changed))),
         nodes=view.nodes,
         tasks=view.tasks_in_network(network.id),
@@ -103,9 +101,8 @@ def _changes(view: View, before: NetworkPart, changed_services: set[str]) -> _It
         changed_tasks |= {key for node_id in changed_nodes for key in view.tasks_on_node(node_id) if key in tasks}
     for node_id in filter(network.gateways.__contains__, changed_nodes):
         yield gateway_key(network.id, node_id), _gateway(view, network, node_id)
-    names_unready = names_unready_tasks(view) and not network.spec.ingress
     for task_id in changed_tasks:
-        yield f"endpoint/{network.id}/{task_id}", _endpoint(view, network, task_id, names_unready=names_unready)
+        yield f"endpoint/{network.id}/{task_id}", _endpoint(view, network, task_id)
     if network.spec.ingress:
         owners = {(tasks.get(task_id) or before.tasks[task_id]).service_id for task_id in changed_tasks}
         retargeted = {key for key in owners if key in view.services and had_other_ports(view.services[key])}
@@ -141,11 +138,6 @@ def gateway_key(network_id: str, node_id: str) -> str:
     return f"gateway/{network_id}/{node_id}"
 
 
-def names_unready_tasks(view: View) -> bool:
-    """Say whether all nodes can answer for tasks that do not serve, so that a container's two resolvers agree."""
-    return cluster_version(view.cluster) >= Release(0, 4)
-
-
 def has_names(task: Task) -> bool:
     """Say whether a live task is found by its slot and host name: from just before its start until it has ended."""
     if task.of_job or task.run.stopped or task.status.container.exited:
@@ -168,7 +160,7 @@ def default_hostname(task: Task) -> str:
     return short_id[0] if short_id else ""
 
 
-def _endpoint(view: View, network: Network, task_id: str, *, names_unready: bool) -> Assignment | None:
+def _endpoint(view: View, network: Network, task_id: str) -> Assignment | None:
     task = view.tasks_in_network(network.id).get(task_id)
     if task is None or not is_assigned(task) or view.node_is_gone(task.node_id):
         return None
@@ -185,17 +177,13 @@ def _endpoint(view: View, network: Network, task_id: str, *, names_unready: bool
         serving=is_serving(task),
         slot=task.slot,
     )
-    item.unready = names_unready and not item.serving and has_names(task) and not _names_await_health(view, task)
-    if names_unready and is_unproven_member(task):
-        item.unready = item.unproven = True
+    if not network.spec.ingress:
+        item.unready = not item.serving and has_names(task)
+        if is_unproven_member(task):
+            item.unready = item.unproven = True
     if item.serving or item.unready:
         item.hostname = _hostname_of(view, task)
     return Assignment(endpoint=item)
-
-
-def _names_await_health(view: View, task: Task) -> bool:
-    """Say whether clients may take the task's names as a sign of health, as in 0.3, which had no readiness checks."""
-    return is_of_0_3(view, task.service_id) and not task.spec.container.healthcheck.readiness
 
 
 def _hostname_of(view: View, task: Task) -> str:

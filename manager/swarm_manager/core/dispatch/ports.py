@@ -41,7 +41,7 @@ def port_assignment(view: View, network_id: str, key: str) -> PortAssignment | N
     item.shared_with.extend(other.id for other in sharers(view, service, port))
     targets = _targets(view, service, port) if had_other_ports(service) else {}
     if counts := Counter(filter(None, targets.values())):
-        usual = max(sorted(counts), key=counts.__getitem__)  # nodes of 0.4 know only this one
+        usual = max(sorted(counts), key=counts.__getitem__)
         item.port.target_port = usual
         item.task_ports.update({task_id: target for task_id, target in targets.items() if target != usual})
     return item

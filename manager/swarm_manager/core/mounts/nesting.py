@@ -8,7 +8,6 @@ file mounts.  Volumes that were in use side by side stay apart until the user co
 from collections.abc import Mapping
 
 from swarm_api.control_pb2 import DeployStackRequest, NestedMount
-from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import ContainerSpec
 
 from swarm_manager.core.data.volumes import nodes_of_volume
@@ -54,8 +53,6 @@ def with_nested_mounts(
 
 def _obstacle(view: View, nested: NestedMount, container: ContainerSpec, *, is_new: bool, may_hide: bool) -> str | None:
     """Say what the user has to do before the volume can be nested."""
-    if cluster_version(view.cluster) < Release(0, 3):  # earlier nodes make no mount point in a read-only volume
-        return "finalize the cluster's upgrade, and deploy again"
     inner, outer = nodes_of_volume(view, nested.mount.source), nodes_of_volume(view, nested.outer_volume)
     for mount in container.mounts:
         nodes = nodes_of_volume(view, mount.source)

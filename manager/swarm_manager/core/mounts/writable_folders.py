@@ -8,7 +8,6 @@ from collections.abc import Iterator, Mapping
 
 from swarm_api.control_pb2 import DeployStackRequest, FolderMount
 from swarm_api.kinds import CONFIG, SERVICE
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import is_folder_volume, put_in
@@ -31,8 +30,6 @@ def with_writable_folders(
     completed = copy_of(request)
     containers = {spec.annotations.name: spec.task.container for spec in completed.services}
     wanted = [folder for folder in request.folder_mounts if folder.service in containers]
-    if cluster_version(view.cluster) < Release(0, 5):
-        wanted = []
     kept = set() if request.allow_mount_changes else set(_kept_folders(view, wanted, containers, latest, findings))
     for folder in wanted:
         if kept.isdisjoint((_name_of(folder.mount), folder.outer_folder)):

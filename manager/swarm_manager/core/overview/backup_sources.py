@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_REJECTED
 
@@ -23,8 +22,6 @@ def source_of(view: View, series: BackupSeries, now_ns: int) -> BackupRecord:
 
     Call it before tasks are stopped for the backup, which hides that they were failing.
     """
-    if cluster_version(view.cluster) < Release(0, 4):  # no one could accept a doubtful backup
-        return BackupRecord()
     covered = ready_copy(view, series)
     record = BackupRecord(copy=covered.mark)
     services = filter(None, (view.named(SERVICE, name) for name in services_of(covered.copy)))

@@ -2,31 +2,27 @@
 
 import os
 
-from swarm_api.control_pb2 import SentFolder
-from swarm_api.features import NEW_FEATURES, feature_refusal
+from swarm_api.control_pb2 import FolderMount, SentFolder
 from swarm_api.kinds import name_of
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._sent_files import SentFiles
+from swarm_api.spec.archives import references_to, split
 from swarm_api.spec.project_folders import folder_of_mount
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text._file_names import shown_path
-from swarm_api.types_pb2 import Checkout, Remedy
+from swarm_api.types_pb2 import Checkout, ConfigReference, Remedy
 
 from swarm_manager.core.data.copies import folder_copies_by_age
 from swarm_manager.core.mounts.container_folders import FolderError
+from swarm_manager.core.mounts.writable_folders import EMPTY_FILE_OF_0_4
 from swarm_manager.core.project_files.draft import Draft
-from swarm_manager.core.project_files.earlier_clients import pack_copies
 from swarm_manager.core.project_files.read_only import copies_of_folder
-from swarm_manager.core.project_files.stored_files import copies_at
+from swarm_manager.core.project_files.stored_files import copies_at, read_files
 from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
 
 
 def check_declared_folders(draft: Draft) -> None:
-    """Raise FolderError if the cluster cannot honour a key, or a checkout lacks a folder that is its own."""
-    version = cluster_version(draft.view.cluster)
+    """Raise FolderError if a checkout lacks a folder that is its own."""
     for folder in (folder for folder in draft.request.sent_folders if folder.listing.checkout.files):
-        if version < Release(0, 7):  # the manager has loaded the file, so no client has refused it
-            raise FolderError(feature_refusal(NEW_FEATURES["Checkout.files"], version))
         listed = SentFiles.of(folder.listing)
         if listed.follows_checkout and draft.places_of(folder) and not listed.facts.is_edit:
             _require_files(draft, folder, listed)
@@ -84,9 +80,29 @@ def keep_declared_volumes(draft: Draft) -> None:
             if place.is_nested or place.takes_any_node or (place.service, place.target) in asked:
                 continue
             wanted = draft.folder_mount(folder.name, place, read_only=True)
-            pack_copies(draft, wanted, copies_of_folder(draft.containers[place.service], folder, place.target))
+            _pack_copies(draft, wanted, copies_of_folder(draft.containers[place.service], folder, place.target))
             if wanted.files:
                 draft.request.folder_mounts.append(wanted)
+
+
+def _pack_copies(draft: Draft, wanted: FolderMount, copies: list[ConfigReference]) -> None:
+    """Let the mount take the place of these read-only copies, with an archive of their files."""
+    target = wanted.mount.target
+    files = read_files(copies, target, draft.sent_configs)
+    if files is None:
+        return
+    deployed = draft.deployed_files(wanted.mount.project_folder)
+    if deployed is not None and not copies[0].archive_part:  # single files say nothing of folders
+        for path, old in deployed.entries.items():
+            new = files.entries.get(path)
+            if old.is_folder and (new is None or new.is_folder):
+                files.entries[path] = old
+            elif new is not None and new.data == EMPTY_FILE_OF_0_4 and not old.data:
+                new.data = b""
+    parts = list(split(files.archive(), draft.request.name))
+    draft.sent_configs.update((part.annotations.name, part) for part in parts)
+    wanted.files.extend(references_to((part.annotations.name for part in parts), target))
+    wanted.replaced.extend(file.target.name for file in copies)
 
 
 def share_cluster_folders(draft: Draft) -> None:

@@ -19,7 +19,7 @@ from swarm_api.spec.archives import archives_of, is_part, new_part, references_t
 from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import ConfigSpec
 
-from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
+from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.orchestrate.updates.folder_orders import spec_with_due_files
 from swarm_manager.core.project_files.stored_files import Configs, read_files
 from swarm_manager.core.state.members import members_of
@@ -77,8 +77,6 @@ def config_names(stack: str, folders: Iterable[KeptFolder]) -> set[str]:
 
 def folders_to_keep(view: View, stack: str, staying: Iterable[Service]) -> dict[str, KeptFolder]:
     """Return the folders that none of these services mounts, and that have files which may be nowhere else."""
-    if not knows_checkouts(view):
-        return {}
     lasting = (service for service in staying if not service.spec.task.one_off)
     mounted = {folder_of_mount(mount) for service in lasting for mount in service.spec.task.container.mounts}
     configs = stack_configs(view, stack)

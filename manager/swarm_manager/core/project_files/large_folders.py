@@ -1,6 +1,6 @@
 """Decides about a folder that does not fit into a deploy: it is a path on the nodes, or its data are uploaded once.
 
-The request binds the path, as release 0.5 does, and offers mounts with the files that do fit. A release remembers the
+The request binds the path, and offers mounts with the files that do fit. A release remembers the
 stamps of its uploads. Data with another stamp are named as not applied, until the user asks to overwrite their path.
 With `x-files: checkout` they are uploaded at once, and with `x-files: cluster` they are passed over.
 """
@@ -12,7 +12,6 @@ from collections.abc import Container, Iterable
 from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._sent_files import (
     ALL_NAMED,
     GIT_FOLDER,
@@ -85,10 +84,9 @@ def _refuse_missing_paths(draft: Draft, survey: Survey) -> None:
                 continue
             is_same = is_volume_for(folder, bind.source) or folder.endswith(path_digest("."))
             if is_same and has_volume(draft.view, folder) and not _is_on_a_node(draft, survey, bind.source):
-                remedy = "move its large files into the image" if draft.request.sent_folders else "upgrade the client"
                 raise FolderError(
                     f"{bind.source} cannot be sent and no node has it, so service {service} would lose sight of its "
-                    f"data at {bind.target}; {remedy}."
+                    f"data at {bind.target}; move its large files into the image."
                 )
 
 
@@ -150,8 +148,7 @@ class _LargeFolder:
         small = ((path, self._listed.entries[path].modified_ns) for path in self._listed.files)
         large = ((item.path, item.stamp.partition(STAMP_SEPARATOR)[0]) for item in self._data)
         stamp = stamp_of([*small, *large])
-        if cluster_version(self._draft.view.cluster) >= Release(0, 7):
-            stamp += STAMP_SEPARATOR + self._content_stamp()
+        stamp += STAMP_SEPARATOR + self._content_stamp()
         if self._follows_checkout:
             stamp += STAMP_SEPARATOR + stamp_of((item.path, item.stamp) for item in self._data)
         return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp)}

@@ -1,12 +1,11 @@
 """Lets the read-only copies of a folder keep the ignored files that another checkout has sent.
 
-A `KeptFolder` records them, so that they outlast a `down`, a renamed service, and a client that does not say what git
-ignores.
+A `KeptFolder` records them, so that they outlast a `down` and a renamed service.
 """
 
 import os
 import posixpath
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable
 
 from swarm_api.control_pb2 import KeptFolder, SentFolder
 from swarm_api.kinds import SERVICE, STACK
@@ -36,7 +35,7 @@ from swarm_manager.core.state.objects import copy_of
 
 def release_read_only_folders(draft: Draft, writable: Container[str]) -> None:
     """Give the services their next copies of all other folders. Raises FolderError."""
-    for folder in draft.request.sent_folders or _recorded_folders(draft):
+    for folder in draft.request.sent_folders:
         for place in () if folder.name in writable else draft.places_of(folder):
             _release_copies(draft, folder, place)
 
@@ -58,18 +57,6 @@ def cluster_copies(draft: Draft, folder: SentFolder) -> SentFiles | None:
 def _deployed_copies(draft: Draft, folder: SentFolder, place: Place) -> list[ConfigReference]:
     serving = copies_of_folder(_serving_container(draft, place.service), folder, place.target)
     return serving or _recorded_copies(draft, folder, place.target)
-
-
-def _recorded_folders(draft: Draft) -> Iterator[SentFolder]:
-    """Describe the folders with a record, for a client before 0.6."""
-    for name, record in ((name, record) for name, record in draft.records.items() if record.copies):
-        folder, target = SentFolder(name=name), record.mount.target
-        folder.listing.checkout.path = record.path
-        services = (
-            service for service, container in draft.containers.items() if copies_of_folder(container, folder, target)
-        )
-        folder.places.extend(Place(service=service, target=target) for service in services)
-        yield folder
 
 
 def _recorded_copies(draft: Draft, folder: SentFolder, target: str) -> list[ConfigReference]:

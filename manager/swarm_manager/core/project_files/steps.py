@@ -9,7 +9,6 @@ from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import SERVICE
 from swarm_api.spec._sent_files import ALL_NAMED
 
-from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.project_files.declared_folders import (
@@ -18,7 +17,6 @@ from swarm_manager.core.project_files.declared_folders import (
     share_cluster_folders,
 )
 from swarm_manager.core.project_files.draft import Draft
-from swarm_manager.core.project_files.earlier_clients import keep_features_of_0_5
 from swarm_manager.core.project_files.large_folders import decide_large_folders
 from swarm_manager.core.project_files.read_only import release_read_only_folders
 from swarm_manager.core.project_files.writable import release_writable_folders
@@ -28,12 +26,7 @@ M = TypeVar("M", bound=Message)
 
 def release_files(draft: Draft, survey: Survey) -> None:
     """Complete the draft. Raises FolderError."""
-    request = draft.request
     check_declared_folders(draft)
-    if not knows_checkouts(draft.view):
-        return
-    if request.is_before_0_5:
-        keep_features_of_0_5(draft)
     decide_large_folders(draft, survey)
     keep_declared_volumes(draft)
     writable = release_writable_folders(draft)
@@ -50,7 +43,7 @@ def release_files(draft: Draft, survey: Survey) -> None:
 
 def keep_order(draft: Draft, request: DeployStackRequest) -> None:
     """Give the same mounts and files their deployed order, because another order would restart the service."""
-    if not (draft.request.sent_folders or draft.request.folder_mounts or draft.new_records):
+    if not (draft.request.sent_folders or draft.request.folder_mounts):
         return
     for spec in request.services:
         if (service := draft.view.named(SERVICE, spec.annotations.name)) is not None:

@@ -57,7 +57,7 @@ def _single_files(references: Iterable[ConfigReference], target: str, configs: C
 
 
 def with_listing(files: SentFiles, listing: FileArchive, *, is_sole: bool, has_links: bool) -> SentFiles:
-    """Add what the client has said of the files to their entries. A client before 0.6 has an empty listing."""
+    """Add what the client has said of the files to their entries."""
     entries = dict(files.entries)
     for path, listed in SentFiles.of(listing).entries.items():
         folder = entries.get(posixpath.dirname(path))

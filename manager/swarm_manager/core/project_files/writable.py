@@ -32,7 +32,7 @@ def release_writable_folders(draft: Draft) -> set[str]:
     for wanted in request.folder_mounts:
         if wanted.service in draft.containers and not _would_cover_data(draft, wanted):
             asked[folder_of_mount(wanted.mount)].append(wanted)
-    described = _undescribed(draft) | {folder.name: folder for folder in request.sent_folders}
+    described = _folders_of_mounts(draft) | {folder.name: folder for folder in request.sent_folders}
     decided = {name: _Folder(draft, folder, asked[name]).decide() for name, folder in described.items()}
     mounts = [copy_of(mount) for of_folder in decided.values() for mount in of_folder]
     del request.folder_mounts[:]
@@ -43,8 +43,11 @@ def release_writable_folders(draft: Draft) -> set[str]:
     return {wanted.mount.project_folder for wanted in mounts}
 
 
-def _undescribed(draft: Draft) -> dict[str, SentFolder]:
-    """Return the folders as far as the mounts tell of them, for a client before 0.6."""
+def _folders_of_mounts(draft: Draft) -> dict[str, SentFolder]:
+    """Return the folders as far as the mounts tell of them, because `sent_folders` need not name them all.
+
+    Their order becomes that of the mounts in a spec.
+    """
     request = draft.request
     mounts = [(one.service, one.mount, bool(one.outer_folder)) for one in request.folder_mounts]
     mounts += [(one.service, one.mount, True) for one in request.nested_mounts]

@@ -7,7 +7,6 @@ from typing import NamedTuple
 from swarm_api.kinds import name_of
 from swarm_api.naming import name_in_file
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.routing.labels._sign_in_page import FOREIGN
 from swarm_api.routing.labels.options import Options
@@ -58,7 +57,7 @@ def is_auth_service(view: View, service: Service) -> bool:
 
     Other stacks do not count: they must not make its tasks restart to join the ingress network.
     """
-    if not view.services_by_auth_host or cluster_version(view.cluster) < Release(0, 4):
+    if not view.services_by_auth_host:
         return False
     stack = stack_of(service)
     for name in short_names(service) | full_names(service):

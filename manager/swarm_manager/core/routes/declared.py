@@ -7,7 +7,6 @@ from hashlib import sha256
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing.labels import LabelRoute, LabelRoutes, has_router_labels, read_labels
 from swarm_api.routing.labels._neighbours import Neighbours, Reach
 from swarm_api.routing.labels.matches import Match
@@ -146,8 +145,7 @@ def _routes_of_namespace(view: View, service: Service) -> list[Route]:
 def _read(
     view: View, service: Service, spec: ServiceSpec, others: Sequence[Route] = (), *, with_labels: bool
 ) -> Declared:
-    is_upgraded = cluster_version(view.cluster) >= Release(0, 4)
-    key = service.id, _digest([spec, *others]), is_upgraded, with_labels, service.routes_add_to_labels
+    key = service.id, _digest([spec, *others]), with_labels, service.routes_add_to_labels
     result, stack_digest = _known.get(key, (None, None))
     if result is not None and (stack_digest is None or stack_digest == _digest_of_others(view, service)):
         return result
@@ -163,7 +161,7 @@ def _read(
     neighbours = Neighbours(others)
     labels = LabelRoutes()
     if with_labels and has_router_labels(spec):
-        labels = read_labels(spec, stack_specs(), neighbours if is_upgraded else None)
+        labels = read_labels(spec, stack_specs(), neighbours)
     joined = join(spec.routes, labels.routes, may_add=service.routes_add_to_labels)
     result = Declared(
         _routes(service, spec, joined.entries, joined.labels),

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 
 from swarm_manager.core.routes.auth_service import with_auth_service
 from swarm_manager.core.routes.declared import EffectiveRoute
-from swarm_manager.core.routes.older_nodes import closed_until_finalized
 from swarm_manager.core.routes.ownership import namespace_of
 from swarm_manager.core.routes.public_addresses import Sites
 from swarm_manager.core.state.snapshot import View
@@ -22,7 +21,7 @@ class Invitations:
         for route, host in claims:
             if not route.route.HasField("forward_auth"):
                 continue
-            if service_id := with_auth_service(view, closed_until_finalized(view, route), sites).auth_service_id:
+            if service_id := with_auth_service(view, route, sites).auth_service_id:
                 self._asking.setdefault((service_id, host), set()).add(namespace_of(route))
 
     def to(self, guest: EffectiveRoute, host: str) -> set[str]:

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.networks import shared_service, sharing, uses_host_network
 from swarm_api.spec.routing_config import HTTP_PORT
 from swarm_api.store_pb2 import ChangeSet
@@ -25,8 +24,6 @@ _OF_IMAGE = 0
 
 def keep_targets(view: View, change_set: ChangeSet) -> list[Service]:
     """Return the services whose kept targets a write changes, to store in place of its own versions."""
-    if cluster_version(view.cluster) < Release(0, 5):
-        return []
     changes = (change for change in change_set.changes if change.kind == SERVICE.number and not change.delete)
     written = {change.id: change.object.service for change in changes}
     shared = filter(None, (shared_service(service.spec.task) for service in written.values()))

@@ -23,7 +23,6 @@ from swarm_manager.core.routes.http_bars import http_bars
 from swarm_manager.core.routes.kept import with_kept_routes
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.nodes import routing_config
-from swarm_manager.core.routes.older_nodes import closed_until_finalized
 from swarm_manager.core.routes.own_router import own_router, reads_labels
 from swarm_manager.core.routes.ownership import Claims, Conflict, namespace_of
 from swarm_manager.core.routes.public_addresses import Sites
@@ -189,7 +188,7 @@ def _completed(view: View, effective: EffectiveRoute, sites: Sites) -> Effective
     """Add what the route refers to. Close it if the proxies cannot serve it as it is meant."""
     if not effective.closed and (reason := why_off_limits(view, effective)):
         return replace(effective, closed=reason)
-    return with_auth_service(view, closed_until_finalized(view, _with_users(view, effective)), sites)
+    return with_auth_service(view, _with_users(view, effective), sites)
 
 
 def _with_users(view: View, effective: EffectiveRoute) -> EffectiveRoute:

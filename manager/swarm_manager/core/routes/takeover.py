@@ -8,7 +8,6 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -23,7 +22,7 @@ class Bids:
 
     def __init__(self, view: View) -> None:
         self._by_host: dict[str, Counter[str]] = defaultdict(Counter)
-        if view.cluster is None or cluster_version(view.cluster) < Release(0, 4):
+        if view.cluster is None:
             return
         for service in declaring_services(view):
             bids = _bids_in(view, service, service.spec)

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing._guards import is_guarded
 from swarm_api.routing.labels.options import MAX_PRIORITY, LimitError, options_of, shown
 from swarm_api.routing.labels.traefik_middlewares import is_enabled, local_name
@@ -44,7 +43,7 @@ class Twin(NamedTuple):
 
 def twin_of(view: View, route: EffectiveRoute) -> Twin | None:
     """Return the name for which Traefik would drop the route's router."""
-    if not route.source.lower().startswith("traefik.http.routers.") or cluster_version(view.cluster) < Release(0, 4):
+    if not route.source.lower().startswith("traefik.http.routers."):
         return None
     return max(_twins(view, route), key=lambda twin: twin.is_guard, default=None)
 

@@ -7,7 +7,6 @@ prove it with a header whose value only they and the managers know.
 import hmac
 
 from swarm_api.objects_pb2 import Cluster
-from swarm_api.releases import Release, cluster_version
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import WebConfig
 
@@ -25,8 +24,8 @@ def proxy_proof(cluster: Cluster | None) -> str:
 
 
 def managers_ca_pem(cluster: Cluster | None) -> bytes:
-    """Return the CAs by which the proxies check the managers. Managers before 0.5 lack the certificate for that."""
-    if cluster is None or not cluster.spec.routing.web_host or cluster_version(cluster) < Release(0, 5):
+    """Return the CAs by which the proxies check the managers."""
+    if cluster is None or not cluster.spec.routing.web_host:
         return b""
     return cluster.root_ca.certificate_pem + cluster.root_ca.rotation.certificate_pem
 

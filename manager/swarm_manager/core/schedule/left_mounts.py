@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import canonical, with_parents
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.states import is_standalone
@@ -25,7 +24,7 @@ _services_by_name = Lookup(SERVICE, lambda service: [name_of(service)])  # also 
 def remember_mounts(txn: Transaction, service: Service) -> None:
     """Record the mounts of a service that is being deleted, unless it has a successor already."""
     name, mounts = name_of(service), service.spec.task.container.mounts
-    if service.spec.task.one_off or txn.named(SERVICE, name) or cluster_version(txn.cluster) < Release(0, 3):
+    if service.spec.task.one_off or txn.named(SERVICE, name):
         return
     if is_standalone(service):  # no deploy follows it
         return

@@ -10,10 +10,8 @@ from typing import Any
 from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
 from swarm_api.spec.networks import uses_host_network
-from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import has_left, is_wanted
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
-    NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ASSIGNED,
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -37,7 +35,6 @@ from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.ways_out import way_out
-from swarm_manager.core.state.earlier_services import is_of_0_3
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -204,8 +201,6 @@ class _Placer:
         info = self._info(old.node_id)
         if info is None or info.facts.has_network_faults:
             return None
-        if _is_kept_through_shutdown(self._txn, old):
-            return info
         # A rolling reboot pauses the node first, and a database that crashes meanwhile must not wait for that to end.
         reboot = self._txn.nodes[info.id].reboot
         is_before_reboot = info.facts.refusal == PAUSED and reboot.stage == reboot.STAGE_MOVING
@@ -303,19 +298,6 @@ class _Placer:
         for task in tasks:
             advice = way_out(self._txn, task) if task.spec.container.mounts else ""
             self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, f"{reason} {advice}".rstrip())
-
-
-def _is_kept_through_shutdown(view: View, ended: Task) -> bool:
-    """Say whether a task that ended with its machine waits for it, as `on_disconnect: keep` meant in 0.3.
-
-    The node may be down already by the time that the replacement is placed.
-    """
-    node, service = view.nodes[ended.node_id], view.services.get(ended.service_id)
-    if service is None or not (ended.status.interrupted and node.description.shutting_down):
-        return False
-    if has_left(node) or node.spec.availability == NODE_AVAILABILITY_DRAIN:
-        return False
-    return service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP and is_of_0_3(view, service.id)
 
 
 def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> bool:

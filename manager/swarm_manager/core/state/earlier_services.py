@@ -21,18 +21,7 @@ def note_earlier_services(view: View, finalized: Cluster) -> None:
         finalized.services_of_0_4_until.FromNanoseconds(newest_ns)
 
 
-def is_of_0_3(view: View, service_id: str) -> bool:
-    """Say whether a service keeps the behaviour of 0.3. An update does not change that."""
-    cluster = view.cluster
-    if cluster is None or not cluster.HasField("services_of_0_3_until"):
-        return cluster_version(cluster) < Release(0, 4)
-    service = view.services.get(service_id)
-    return service is not None and ns(service.meta.created_at) <= ns(cluster.services_of_0_3_until)
-
-
 def is_of_0_4(view: View, service: Service) -> bool:
     """Say whether a service is of release 0.4 or an earlier one. An update does not change that."""
     cluster = view.cluster
-    if cluster is None or not cluster.HasField("services_of_0_4_until"):
-        return cluster_version(cluster) < Release(0, 5)
-    return 0 < ns(service.meta.created_at) <= ns(cluster.services_of_0_4_until)
+    return cluster is not None and 0 < ns(service.meta.created_at) <= ns(cluster.services_of_0_4_until)

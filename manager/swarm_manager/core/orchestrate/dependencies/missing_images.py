@@ -15,7 +15,6 @@ from collections.abc import Collection, Iterator
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, UpdateConfig
 
@@ -34,7 +33,7 @@ _by_awaited_service = Lookup(SERVICE, lambda service: service.update_status.awai
 
 def hold_for_missing_images(view: View, written: Collection[Service], lacking: Collection[str], now: Timestamp) -> None:
     """Change the services that a deploy writes. `lacking` names those whose images no node or registry has."""
-    if not lacking or cluster_version(view.cluster) < Release(0, 5):
+    if not lacking:
         return
     updated = {name_of(service): service for service in written if _is_updated(view, service)}
     pruned = [service for service in written if service.pending_delete]

@@ -12,7 +12,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Retiring, Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service, uses_host_network
@@ -61,8 +60,6 @@ class _Write(NamedTuple):
 
 def defer_removals(view: View, change_set: ChangeSet, deployed_stack: str, now: Timestamp) -> list[Service]:
     """Return the services to store in place of the write's own versions, or in addition to them."""
-    if cluster_version(view.cluster) < Release(0, 5):
-        return []
     changes = (change for change in change_set.changes if change.kind == SERVICE.number and not change.delete)
     by_namespace: dict[str, list[Service]] = {deployed_stack: []} if deployed_stack else {}
     for service in (change.object.service for change in changes):

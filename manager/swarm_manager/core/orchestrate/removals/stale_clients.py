@@ -2,8 +2,7 @@
 
 That happens when a service leaves one of the networks that it shares with a client, or when its name passes to another
 service.  Programs such as nginx look a name up only once, so all tasks count that a resolver has given the address.
-A node reports that with a delay, and knows nothing of lookups before its upgrade.  So the services count as well
-that say `depends_on`.
+A node reports that with a delay, so the services count as well that say `depends_on`.
 """
 
 from collections.abc import Iterable, Iterator

@@ -17,7 +17,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import TASK, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import AnonymousVolume, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.modes import is_job
@@ -43,7 +42,7 @@ def keep_anonymous_volumes(txn: PlanningTransaction, service_id: str) -> None:
     """Record the volumes in which the service's tasks were reported to have data, and hand them on."""
     service = txn.services.get(service_id)
     tasks = [task for task in txn.tasks_of_service(service_id).values() if newly_written(task)]
-    if not tasks or cluster_version(txn.cluster) < Release(0, 3) or (service is not None and is_job(service.spec)):
+    if not tasks or (service is not None and is_job(service.spec)):
         return
     reconciler = None if service is None else ServiceReconciler(txn, service)
     for task in sorted(tasks, key=precedence):

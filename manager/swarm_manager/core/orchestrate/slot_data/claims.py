@@ -16,7 +16,6 @@ from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.states import is_standalone, is_wanted
@@ -32,7 +31,7 @@ from swarm_manager.core.data.claims import (
     services_of,
     slots_of,
 )
-from swarm_manager.core.data.copies import Copy, checks_data, copy_on, holds_data, records_named
+from swarm_manager.core.data.copies import Copy, copy_on, holds_data, records_named
 from swarm_manager.core.data.folders import held_folders, holds_slots, is_tied, recorded_nodes, untie
 from swarm_manager.core.data.keeping import Keeping, has_unjudged_writes, pin_policies, writes_of
 from swarm_manager.core.data.mounts import bound_paths, machine_paths
@@ -136,7 +135,7 @@ def _tend(txn: PlanningTransaction, service: Service, folder: Volume, source: st
     """Change the service's claims on a folder as far as that needs no report of a write."""
     name = name_of(service)
     _follow_scratch(txn, service, folder)
-    has_backups = keeping.has_backups and checks_data(txn)
+    has_backups = keeping.has_backups
     lasting = {copy.node_id for copy in folder.data if has_backups or (copy.is_written and not keeping.any_node)}
     for copy in [copy for copy in folder.data if copy.node_id not in lasting]:
         untie(folder, copy, name)
@@ -226,7 +225,7 @@ def _may_run(view: View, service: Service, node_id: str) -> bool:
 def adopt_folders(txn: PlanningTransaction, container: Service) -> None:
     """Record what a container writes without a record: it is older than 0.4, or its folder was given up."""
     paths = [path for path, writes in bound_paths(container.spec.task).items() if writes]
-    if not paths or container.pending_delete or cluster_version(txn.cluster) < Release(0, 4):
+    if not paths or container.pending_delete:
         return
     tasks = txn.tasks_of_service(container.id).values()
     started = (task.node_id for task in tasks if is_wanted(task) and is_live(task) and has_started(task))

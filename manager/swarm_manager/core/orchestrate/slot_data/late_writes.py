@@ -18,7 +18,7 @@ def precedence(task: Task) -> tuple[int, int, str]:
 
 
 def was_succeeded(task: Task, of_slot: Iterable[Task]) -> bool:
-    """Say whether a task began to run after this one's last report, as happens before an upgrade is finalized."""
+    """Say whether a task began to run after this one's last report."""
     ended_ns = ns(task.status.timestamp)
     return not is_live(task) and any(ns(other.status.running_since) > ended_ns for other in of_slot)
 
@@ -37,5 +37,5 @@ def replace_successors(reconciler: ServiceReconciler, task: Task, data: str, lac
         is_of_fallback = last.fallback.release == reconciler.release_of(task) != reconciler.release_of(successor)
         if is_of_fallback and fallback_revision(reconciler.txn, reconciler.service, last):
             release = last.fallback.release
-            fallback = new_fallback(reconciler.txn, reconciler.service, release, data, successor.spec, task.spec)
+            fallback = new_fallback(reconciler.service, release, data, successor.spec, task.spec)
             successor.fallback.CopyFrom(fallback)

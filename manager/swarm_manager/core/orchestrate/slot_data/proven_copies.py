@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 
 from swarm_api.kinds import TASK
 from swarm_api.objects_pb2 import Task
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import canonical
 from swarm_api.states import is_wanted
 
@@ -48,7 +47,7 @@ def give_proven_mounts(txn: PlanningTransaction, assigned: Iterable[Task]) -> No
 def _unrecorded(view: View, task: Task) -> Iterator[WrittenCopy]:
     container = task.status.container
     has_check = container.HasField("sockets") and not container.sockets.decide
-    if has_check and is_wanted(task) and is_healthy(task) and cluster_version(view.cluster) >= Release(0, 6):
+    if has_check and is_wanted(task) and is_healthy(task):
         for written in _whole_copies(view, task):
             if not _is_proven(written.copy, task) and len(written.copy.proven_ids) < _MAX_SLOTS:
                 yield written

@@ -3,7 +3,6 @@
 from swarm_api.defaults import ENGINE_LOST_AFTER_S
 from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Node
-from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE
 
 from swarm_manager.core.data.silent_engines import lacks_engine
@@ -36,7 +35,7 @@ def note_engine_silence(txn: PlanningTransaction, node_id: str) -> None:
 def _counts_as_silent(view: View, node: Node) -> bool:
     """Leave out a node in maintenance: its operator wants the tasks to wait for it."""
     is_planned = node.spec.availability == NODE_AVAILABILITY_MAINTENANCE
-    return lacks_engine(view, node.id) and not is_planned and cluster_version(view.cluster) >= Release(0, 6)
+    return lacks_engine(view, node.id) and not is_planned
 
 
 def _patience_ns(view: View) -> int:

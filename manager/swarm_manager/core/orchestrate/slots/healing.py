@@ -126,7 +126,7 @@ def replace(
         reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
         old = wanted[-2]
     if order == UpdateConfig.ORDER_STOP_FIRST and not serves_without_engine(reconciler.txn, old):
-        if turn and reconciler.knows_turns_and_proofs and _is_under_way(reconciler, slot, old):
+        if turn and _is_under_way(reconciler, slot, old):
             return reconciler.create(slot, replaces=old, is_update=is_update, turn=turn)
         old = reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
     return reconciler.create(slot, replaces=old, is_update=is_update)

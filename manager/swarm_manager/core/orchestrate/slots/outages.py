@@ -23,7 +23,6 @@ from swarm_api.types_pb2 import (
     TASK_STATE_REJECTED,
     TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
-    RestartPolicy,
 )
 
 from swarm_manager.core.data.overlap import takes_over_data
@@ -35,7 +34,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, S
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.slots.roll_call import ask
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_proven, is_serving, names_an_address
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, is_serving, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -123,19 +122,6 @@ def give_up_replaced(txn: PlanningTransaction, assigned: Iterable[Task]) -> None
     for task in assigned:
         if task.stands_in and _takes_over_at_once(task) and (old := txn.tasks.get(task.replaces)) is not None:
             txn.set_desired(old, TASK_STATE_SHUTDOWN)
-
-
-def as_listed_by_0_2(view: View, task: Task) -> Task:
-    """Return the task as given up if release 0.2 would have done so: its clients judge a service by its tasks."""
-    service = view.services.get(task.service_id)
-    if service is None or not (is_wanted(task) and is_live(task) and view.node_is_gone(task.node_id)):
-        return task
-    is_never_replaced = task.slot and service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
-    if is_never_replaced or NodeRules(service).verdict(view, task) is not Stay.LOST:
-        return task
-    listed = copy_of(task)
-    listed.desired_state = TASK_STATE_SHUTDOWN
-    return listed
 
 
 def is_left_out(view: View, rules: NodeRules, task: Task) -> bool:

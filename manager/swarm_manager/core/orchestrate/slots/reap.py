@@ -12,7 +12,6 @@ from swarm_api.objects_pb2 import (
     Service,
     Task,
 )
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.networks import ipv4_config
 from swarm_api.states import is_standalone, is_wanted
@@ -59,8 +58,8 @@ def reap_slot(reconciler: ServiceReconciler, slot: Slot, iterations: Collection[
     cluster = reconciler.txn.cluster
     configured = cluster.spec.task_history_limit if cluster is not None else 0
     needed = history_needed(reconciler.service.spec.task.restart)
-    counts_deleted = needed > MAX_KEPT_ATTEMPTS and cluster_version(cluster) >= Release(0, 4)
-    limit = max(configured or TASK_HISTORY_LIMIT, MAX_KEPT_ATTEMPTS if counts_deleted else needed)
+    counts_deleted = needed > MAX_KEPT_ATTEMPTS
+    limit = max(configured or TASK_HISTORY_LIMIT, min(needed, MAX_KEPT_ATTEMPTS))
     if reconciler.restart.max_attempts:  # reboots must not push the attempts out of the history
         ended[:-1] = sorted(ended[:-1], key=lambda task: not task.status.interrupted)
     surplus = ended[:-limit]

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, SpecRevision, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._disconnect import stops_on_disconnect
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.project_folders import open_folders
@@ -116,11 +115,6 @@ class ServiceReconciler:
         return outdated_test(self.txn, self.stable or self.service)
 
     @cached_property
-    def knows_turns_and_proofs(self) -> bool:
-        """Whether every leader knows them. One of 0.4 would run both tasks of a slot, and never prove one."""
-        return cluster_version(self.txn.cluster) >= Release(0, 5)
-
-    @cached_property
     def first_proof_ns(self) -> int | None:
         """Since when a running task of the present spec has been proven and monitored; None if there is none."""
         tasks = (task for slot in self.slots.values() for task in slot.wanted())
@@ -218,14 +212,14 @@ class ServiceReconciler:
             inherit(task, volumes.values())
         inherit_folders(txn, task)
         earlier = replaces or max(slot.tasks.values(), key=lambda other: (created_ns(other), other.id), default=None)
-        if earlier is not None and cluster_version(txn.cluster) >= Release(0, 6):
+        if earlier is not None:
             task.proven_mounts.extend(mounts_proven_by(earlier, task))
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration
             if self.release_of(task) == self.release_of(replaces) and fallback_revision(txn, self.service, replaces):
                 task.fallback.CopyFrom(replaces.fallback)
-        if self.knows_turns_and_proofs and (proof := self._port_baseline.proof_for(task, replaces)) is not None:
+        if (proof := self._port_baseline.proof_for(task, replaces)) is not None:
             task.proof.CopyFrom(proof)
         if iteration:
             task.job_iteration.index = iteration

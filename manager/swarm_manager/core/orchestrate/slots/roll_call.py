@@ -7,7 +7,7 @@ Theory of operation
 
     The leader then writes that time into the task (`Task.roll_call_ns`).  The worker repeats it in the task's status
     once its engine says that the container runs.  Otherwise the task ends, or its node or engine is lost, so there is
-    no timeout.  Workers of 0.2 cannot answer, and are believed.
+    no timeout.
 """
 
 import heapq

@@ -14,7 +14,6 @@ from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING, Mount
 
 from swarm_manager.core.data.damage import convertible_data, data_at_risk
-from swarm_manager.core.data.project_folders import knows_checkouts
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.releases import (
@@ -44,10 +43,10 @@ def kept_revision(view: View, service: Service, slot_number: int, replaces: Task
     return revision if revision is not None and _can_start(view, revision) else None
 
 
-def new_fallback(view: View, service: Service, release: bytes, data: str, new: TaskSpec, old: TaskSpec) -> Fallback:
+def new_fallback(service: Service, release: bytes, data: str, new: TaskSpec, old: TaskSpec) -> Fallback:
     """Return the fallback from `new` to the release of `old`, both of which write `data`."""
     changed = _changed_folders(new.container, old.container)
-    if not (data and changed and knows_checkouts(view)) or new.container.image != old.container.image:
+    if not (data and changed) or new.container.image != old.container.image:
         return Fallback(release=release, data=data)
     # A folder of code often goes into a built image too. With any other folder, another image may be an upgrade.
     is_same_program = new.container.image_pin == old.container.image_pin or any(

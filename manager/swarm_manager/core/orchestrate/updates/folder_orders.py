@@ -16,7 +16,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
-from swarm_manager.core.data.project_folders import has_volume, knows_checkouts
+from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
@@ -43,7 +43,7 @@ _by_folder = Lookup(SERVICE, _folders_of)
 
 def give_folder_orders(txn: PlanningTransaction, service_ids: Iterable[str], covers: Callable[[str], bool]) -> None:
     """Bring the orders up to date for these services, and for those that share a written folder with them."""
-    if not (txn.volumes and knows_checkouts(txn)):
+    if not txn.volumes:
         return
     services = filter(None, map(txn.services.get, service_ids))
     folders = {folder for service in services for folder in _folders_of(service) if has_volume(txn, folder)}

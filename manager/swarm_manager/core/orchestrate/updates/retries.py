@@ -114,7 +114,7 @@ def changed_by_image(view: View, arrived: AwaitedImage, at: Timestamp) -> Iterat
 
 def lacks_image(task: Task) -> bool:
     """Say whether the task was rejected because its node could not get the image."""
-    return task.status.pull_failed or task.status.image_refused  # nodes of 0.5 report only the latter
+    return task.status.pull_failed or task.status.image_refused  # a status that 0.5 stored has only the latter
 
 
 def _image_of(owner: Service, paused: Service) -> AwaitedImage:

@@ -80,18 +80,18 @@ def data_at_stake(view: View, task: Task) -> str:
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
     """Return what the slot takes again if an update to this spec fails there; None if nothing has worked in it."""
     service, old = reconciler.service, slot.wanted()[0]
-    if not (reconciler.knows_turns_and_proofs and _allows_fallback(service)) or _is_one_shot(reconciler.txn, service):
+    if not _allows_fallback(service) or _is_one_shot(reconciler.txn, service):
         return None
     converted = convertible_data(spec)
     data = data_at_risk(converted, old.spec)
     if earlier := fallback_revision(reconciler.txn, service, old):  # an update before this one did not finish
         data = data_at_risk(converted, earlier.spec.task) or data
-        return new_fallback(reconciler.txn, service, old.fallback.release, data, spec, earlier.spec.task)
+        return new_fallback(service, old.fallback.release, data, spec, earlier.spec.task)
     own = (task for task in slot.tasks.values() if not reconciler.differs_from(old)(task))
     has_worked = old.falls_back or (any(map(was_proven, own)) and old.status.state != TASK_STATE_COMPLETE)
     if not has_worked or not reconciler.is_held(old) or (is_broken and not _works_again(reconciler, old)):
         return None
-    return new_fallback(reconciler.txn, service, reconciler.release_of(old), data, spec, old.spec)
+    return new_fallback(service, reconciler.release_of(old), data, spec, old.spec)
 
 
 def _works_again(reconciler: ServiceReconciler, task: Task) -> bool:

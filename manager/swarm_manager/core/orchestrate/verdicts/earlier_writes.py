@@ -2,7 +2,6 @@
 
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.objects_pb2 import Service
-from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_failure, is_wanted
 
 from swarm_manager.core.orchestrate.specs.spec_changes import was_rolled_back
@@ -33,7 +32,7 @@ def is_undone(view: View, service: Service) -> bool:
     update = service.update_status
     if service.spec_changed_by != AUTOMATIC_ROLLBACK or update.state not in ROLLING_BACK or update.accepted:
         return False
-    return cluster_version(view.cluster) >= Release(0, 5) and not _has_moved_since_rollback(view, service)
+    return not _has_moved_since_rollback(view, service)
 
 
 def _has_moved_since_rollback(view: View, service: Service) -> bool:

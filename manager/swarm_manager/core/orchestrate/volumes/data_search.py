@@ -8,7 +8,7 @@ from swarm_api.objects_pb2 import Node, Volume
 from swarm_api.states import has_engine, is_folder, is_moving
 from swarm_api.types_pb2 import NODE_STATE_READY, NODE_STATE_UNKNOWN, FoundData
 
-from swarm_manager.core.data.copies import BLOCKED, Copy, checks_data, copy_on
+from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.folders import is_tied
 from swarm_manager.core.orchestrate.volumes.found_data import note_found, strays
 from swarm_manager.core.state.objects import copy_of
@@ -18,7 +18,7 @@ from swarm_manager.core.state.times import ns
 
 def questions(view: View) -> dict[str, set[str]]:
     """Return the names to look for, by node: copies that are blocked or lack an id, and those of lost nodes."""
-    if not view.volumes or not checks_data(view):
+    if not view.volumes:
         return {}
     nodes = sorted(filter(has_engine, view.nodes.values()), key=lambda node: ns(node.meta.created_at))
     by_address = {node.status.address: node for node in nodes}
@@ -50,8 +50,6 @@ def answered(view: View, node_id: str, answers: Iterable[FoundData]) -> list[Vol
 
 def newcomers(view: View) -> set[str]:
     """Return the nodes that may be a lost node's machine, and have yet to answer whether they bring its data."""
-    if not checks_data(view):
-        return set()
     present = (node for node in view.nodes.values() if node.status.state in (NODE_STATE_UNKNOWN, NODE_STATE_READY))
     unasked = [node for node in present if not node.is_searched]
     found: set[str] = set()

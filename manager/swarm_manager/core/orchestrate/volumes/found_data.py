@@ -15,7 +15,6 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import VOLUME, is_removed, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, OBJECT_KIND_VOLUME, Node, Task, Volume
-from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.states import is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_COMPLETE, TASK_STATE_STARTING, FoundData
@@ -88,7 +87,7 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
     if len(found.id) > _MAX_ID_LENGTH:
         found = FoundData()
     copy = copy_on(volume, node_id)
-    if copy is not None and is_folder(volume) and cluster_version(view.cluster) >= Release(0, 6):
+    if copy is not None and is_folder(volume):
         _note_folder(view, volume, copy, found)
     if copy is not None and holds_data(copy):
         if _is_same(volume, copy, found):
