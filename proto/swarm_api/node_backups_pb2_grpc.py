@@ -72,7 +72,7 @@ class NodeBackupsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSnapshot(self, request, context):
-        """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole.
+        """Feeds a dump to the command in `load` once it has proved whole. Files come back through StageRestore.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

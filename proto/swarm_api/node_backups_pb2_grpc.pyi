@@ -39,7 +39,7 @@ class NodeBackupsStub:
     StoreSnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.StoreSnapshotRequest, _node_backups_pb2.SnapshotProgress]
     """Stores one snapshot. Whatever fails, also the node's daemon, paused tasks continue and `after` runs."""
     RestoreSnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.RestoreSnapshotRequest, _node_backups_pb2.SnapshotProgress]
-    """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole."""
+    """Feeds a dump to the command in `load` once it has proved whole. Files come back through StageRestore."""
     VerifySnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.VerifySnapshotRequest, _node_backups_pb2.SnapshotProgress]
     """Reads a whole snapshot with the checks of a restore, and writes nothing."""
     ReadSnapshot: _grpc.UnaryStreamMultiCallable[_node_backups_pb2.ReadSnapshotRequest, _volumes_pb2.ReadBackupResponse]
@@ -55,7 +55,7 @@ class NodeBackupsAsyncStub(NodeBackupsStub):
     StoreSnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.StoreSnapshotRequest, _node_backups_pb2.SnapshotProgress]  # type: ignore[assignment]
     """Stores one snapshot. Whatever fails, also the node's daemon, paused tasks continue and `after` runs."""
     RestoreSnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.RestoreSnapshotRequest, _node_backups_pb2.SnapshotProgress]  # type: ignore[assignment]
-    """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole."""
+    """Feeds a dump to the command in `load` once it has proved whole. Files come back through StageRestore."""
     VerifySnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.VerifySnapshotRequest, _node_backups_pb2.SnapshotProgress]  # type: ignore[assignment]
     """Reads a whole snapshot with the checks of a restore, and writes nothing."""
     ReadSnapshot: _aio.UnaryStreamMultiCallable[_node_backups_pb2.ReadSnapshotRequest, _volumes_pb2.ReadBackupResponse]  # type: ignore[assignment]
@@ -80,7 +80,7 @@ class NodeBackupsServicer(metaclass=_abc_1.ABCMeta):
         request: _node_backups_pb2.RestoreSnapshotRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_node_backups_pb2.SnapshotProgress], _abc.AsyncIterator[_node_backups_pb2.SnapshotProgress]]:
-        """Gives a volume or folder all files of a snapshot or none, or feeds a dump to a command once it has proved whole."""
+        """Feeds a dump to the command in `load` once it has proved whole. Files come back through StageRestore."""
 
     @_abc_1.abstractmethod
     def VerifySnapshot(

@@ -123,7 +123,7 @@ def keys_of(managed: Managed, joining: tuple[str, bytes] | None = None) -> dict[
 def test_the_leader_pins_what_it_sees_until_the_ca_is_in_doubt(key: IdentityKey, thief: IdentityKey) -> None:
     own, other = certificate(key), certificate(thief)
     managed = managed_with(m1=own, m2=other)
-    change(managed, version="0.2", manager_keys={"gone": b"k"})
+    change(managed, manager_keys={"gone": b"k"})
     seen = {"m1": endorser_of(own), "m2": endorser_of(other)}
     assert keys_of(managed) == seen
     change(managed, manager_keys={"m1": b"lost", "m2": b"pinned"}, keys_exposed=True)
@@ -133,14 +133,12 @@ def test_the_leader_pins_what_it_sees_until_the_ca_is_in_doubt(key: IdentityKey,
 
 def test_a_manager_without_a_link_keeps_its_pin(key: IdentityKey) -> None:
     managed = managed_with(m1=certificate(key), m2=certificate(key))
-    change(managed, version="0.2")
     managed.store.put(pinned(managed.store.snapshot, managed.store.raft))
     managed.store.members["m2"] = replace(managed.store.members["m2"], certificate_der=b"")
     assert keys_of(managed) is None
 
 
-@pytest.mark.parametrize("fields", [{"version": "0.1"}, {"version": "0.2", "keys_exposed": True}])
-def test_no_pin_shuts_out_managers_that_could_not_have_one(key: IdentityKey, fields: dict[str, object]) -> None:
+def test_no_pin_shuts_out_managers_that_could_not_have_one(key: IdentityKey) -> None:
     managed = managed_with(m1=certificate(key), m2=certificate(""))
-    change(managed, **fields)
+    change(managed, keys_exposed=True)
     assert keys_of(managed, ("m2", b"joined")) is None

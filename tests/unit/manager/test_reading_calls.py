@@ -51,8 +51,8 @@ class Cluster:
     async def call(
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
-        if node_id == "old":
-            raise StatusError(grpc.StatusCode.UNIMPLEMENTED, f"No {method}.")
+        if node_id == "broken":
+            raise StatusError(grpc.StatusCode.INTERNAL, f"{method} has failed.")
         if node_id != "frozen":
             ids, now_s = FollowReadingsRequest.FromString(await anext(requests)).ids, int(time.time())
             points = UsagePoints(millicpus=[0] * 9, memory_bytes=[sum(MEMORY[series_id] for series_id in ids)] * 9)
@@ -94,14 +94,14 @@ async def test_what_the_caller_may_not_see_is_not_found(subject: dict[str, str])
 async def test_nodes_that_cannot_answer_are_named_and_delay_nothing() -> None:
     cluster, down = Cluster(), node("down")
     down.status.state, down.status.message = NODE_STATE_DOWN, "no heartbeat"
-    for absent in (down, node("old"), node("frozen")):
+    for absent in (down, node("broken"), node("frozen")):
         cluster.store.put(absent, task("shop_web", 3, node_id=absent.id))
     answer = await cluster.history("bob", service="shop_web")
     assert max(answer.points.memory_bytes) == 2
     assert {missing.name: missing.reason for missing in answer.missing} == {
         "host-down": "The node is down: no heartbeat.",
         "host-frozen": "It has not answered yet.",
-        "host-old": "Its version of Raftswarm keeps no readings; upgrade it.",
+        "host-broken": "FollowReadings has failed.",
     }
 
 

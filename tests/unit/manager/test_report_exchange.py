@@ -203,14 +203,6 @@ async def test_no_call_is_awaited_from_a_manager_that_does_not_follow(site, stat
     assert site.first.leader.may_blame_nodes()
 
 
-async def test_managers_of_0_6_are_neither_closed_nor_awaited(site):
-    del site.managers["m2"], site.managers["m3"]
-    await site.run()
-    site.now_s += 3
-    assert site.closed_as_seen_by("m1") == {}
-    assert site.first.leader.may_blame_nodes()
-
-
 async def test_the_leader_tells_the_others_who_does_not_follow(site):
     site.members["m3"] = replace(site.members["m3"], behind_s=12.0)
     await site.run(1)

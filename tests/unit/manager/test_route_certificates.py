@@ -67,11 +67,8 @@ async def test_a_host_gets_a_certificate_of_the_printed_root(store: RoutedStore,
     assert store.status(host).judgement.state == ("untrusted" if host == HOST else "valid")
 
 
-async def test_nothing_is_written_without_https_or_before_an_upgrade_is_finalized(store: RoutedStore) -> None:
+async def test_nothing_is_written_without_https(store: RoutedStore) -> None:
     store.route(HOST, schemes=Route.SCHEMES_HTTP)
-    assert not await sent(store)
-    store.change_cluster(version="0.2")
-    store.route(HOST)
     assert not await sent(store)
     assert not store.snapshot.cluster.HasField("route_ca")
 

@@ -108,17 +108,29 @@ def test_a_deploy_changes_only_what_no_container_has_changed(node):
     assert node.files() == PROJECT | {"db": "rows", "upload": "photo"}
 
 
-def test_a_release_that_0_5_has_stored_deletes_nothing_and_keeps_the_format_of_the_list(tmp_path):
+def test_a_release_that_0_5_has_stored_deletes_nothing(tmp_path):
     node = Node(tmp_path)
     node.checkout = None
     node.start({"main.py": "v1", "acl": "closed"})
     node.write("log", "line")
     assert node.start({"main.py": "v2"}, is_recorded=True) == ("/app/acl",)
     assert node.files() == {"main.py": "v2", "acl": "closed", "log": "line"}
-    assert "format" not in json.loads((node.folder / LIST_NAME).read_text())
     node.checkout = {"path": b"."}
     node.start({"main.py": "v3"}, is_recorded=True)
     assert node.files() == {"main.py": "v3", "log": "line"}
+
+
+def test_a_list_of_format_1_still_tells_sent_files_from_written_ones(tmp_path):
+    node = Node(tmp_path)
+    node.start({"main.py": "v1", "gone.py": "v1", "notes": "sent"})
+    node.write("notes", "written")
+    node.start({"main.py": "v1", "gone.py": "v1", "notes": "sent"}, is_recorded=True)
+    stored = json.loads((node.folder / LIST_NAME).read_text())
+    in_format_1 = {key: stored[key] for key in ("release", "version", "mount_points", "services", "is_loaded")}
+    in_format_1["files"] = {key: [digest, 0, 0, mode] for key, (digest, mode, *_) in stored["files"].items()}
+    (node.folder / LIST_NAME).write_text(json.dumps({**in_format_1, "filled_ns": 0, "yielded": []}))
+    node.start({"main.py": "v2", "notes": "sent"}, is_recorded=True)
+    assert node.files() == {"main.py": "v2", "notes": "written"}
     assert json.loads((node.folder / LIST_NAME).read_text())["format"] == 2
 
 

@@ -22,7 +22,7 @@ from swarm_worker.volumes.staging import Staging, clear_noted
 from tests.snapshots import needs_restic
 from tests.unit.worker.test_snapshots import backups as backups
 from tests.unit.worker.test_snapshots import empty as empty
-from tests.unit.worker.test_staged_restores import restore
+from tests.unit.worker.test_snapshots import restore
 
 pytestmark = pytest.mark.long
 

@@ -5,10 +5,12 @@ import os
 import shutil
 import signal
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import (
     ResticRepository,
     RestoreSnapshotRequest,
@@ -16,6 +18,7 @@ from swarm_api.node_backups_pb2 import (
     StoreSnapshotRequest,
     VerifySnapshotRequest,
 )
+from swarm_api.node_restores_pb2 import StageRestoreRequest, SwapRestoredRequest
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic, commit
 from swarm_worker.tasks.runtime import EngineError
@@ -34,6 +37,15 @@ def empty(tmp_path_factory: pytest.TempPathFactory) -> ResticRepository:
     return new_repository(tmp_path_factory.mktemp("target"))
 
 
+async def restore(node, request, *, swaps=True):
+    async with aclosing(node.service.StageRestore(request)) as answers:
+        async for progress in answers:
+            if progress.is_staged and not swaps:
+                return
+            if progress.is_staged:
+                await node.service.SwapRestored(SwapRestoredRequest(id=request.id))
+
+
 class Backups:
     """A node with the volume `data`, and a repository."""
 
@@ -50,8 +62,9 @@ class Backups:
         return await completed(self.node.service.StoreSnapshot(request))
 
     async def restore(self, snapshot: StoredSnapshot, volume: object, **fields: Any) -> None:
-        request = RestoreSnapshotRequest(repository=self.repository, snapshot=snapshot, volume=str(volume), **fields)
-        await completed(self.node.service.RestoreSnapshot(request))
+        request = StageRestoreRequest(id=new_id())
+        request.parts.add(repository=self.repository, snapshot=snapshot, volume=str(volume), **fields)
+        await restore(self.node, request)
 
     async def verify(self, snapshot: StoredSnapshot) -> None:
         request = VerifySnapshotRequest(repository=self.repository, snapshot=snapshot)

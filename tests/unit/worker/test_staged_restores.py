@@ -5,7 +5,7 @@ import io
 import re
 import subprocess
 import sys
-from contextlib import aclosing, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -16,7 +16,7 @@ from swarm_worker.tasks.runtime import EngineError, RefusedError, UnavailableErr
 from swarm_worker.volumes.swap import undo_swaps
 
 from tests.snapshots import needs_restic
-from tests.unit.worker.test_snapshots import backups, empty  # noqa: F401 - fixtures
+from tests.unit.worker.test_snapshots import backups, empty, restore  # noqa: F401 - fixtures
 from tests.volume_files import described
 
 pytestmark = pytest.mark.rest
@@ -35,15 +35,6 @@ root = Path(sys.argv[1])
 with swapped([Staging(root / "a/data", "new"), Fatal(root / "b/data", "new")], root / "swaps/1.json"):
     pass
 """
-
-
-async def restore(node, request, *, swaps=True):
-    async with aclosing(node.service.StageRestore(request)) as answers:
-        async for progress in answers:
-            if progress.is_staged and not swaps:
-                return
-            if progress.is_staged:
-                await node.service.SwapRestored(SwapRestoredRequest(id=request.id))
 
 
 @pytest.mark.long

@@ -6,7 +6,7 @@ import os
 import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing
+from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
@@ -31,7 +31,7 @@ from swarm_api.restic.repository import Restic, commit
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.types_pb2 import FoundData
-from swarm_api.volumes_pb2 import ReadBackupResponse, RestoreVolumeRequest
+from swarm_api.volumes_pb2 import ReadBackupResponse
 
 from swarm_worker.engine.calls import system
 from swarm_worker.rpc.backup_hooks import BackupHooks
@@ -39,7 +39,7 @@ from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.single_files import read_path
 from swarm_worker.rpc.volumes import VolumeRpcs, explained
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
-from swarm_worker.volumes.data_folders import data_folder, is_mount_point, replaceable_folder, why_irreplaceable
+from swarm_worker.volumes.data_folders import data_folder, why_irreplaceable
 from swarm_worker.volumes.own_entries import refuse_half_swapped
 from swarm_worker.volumes.reader import ChangedError, opened
 from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks, send_folder
@@ -66,9 +66,8 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
         return self._reported(request.id, partial(self._unlock_and_store, request))
 
     def RestoreSnapshot(self, request: RestoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
-        """Restore the files or a dump."""
-        restore = self._restore_dump if request.HasField("load") else self._restore_files
-        return self._reported(request.id, partial(restore, request))
+        """Load a dump into a running task."""
+        return self._reported(request.id, partial(self._restore_dump, request))
 
     def VerifySnapshot(self, request: VerifySnapshotRequest) -> AsyncIterator[SnapshotProgress]:
         """Read a snapshot as a restore does."""
@@ -167,24 +166,6 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     # Restoring
 
-    async def _restore_files(self, request: RestoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
-        name = request.volume
-        options = RestoreVolumeRequest(volume=name, replace=request.replace, privileged=request.privileged)
-        with explained(name, "written"):
-            async with self._writing_now(name), AsyncExitStack() as stack:
-                if name.startswith("/"):
-                    if is_mount_point(name):
-                        raise RefusedError(f"{name} is a mount point; upgrade all nodes to restore it in place.")
-                    place = replaceable_folder(name, self._paths.state_dir, follows_links=request.privileged)
-                    folder = stack.enter_context(place)
-                else:
-                    folder = await stack.enter_async_context(self._folder_to_restore(name))
-                if not (self._is_restored(request) and any(folder.iterdir())):
-                    restic = meter.restic = await stack.enter_async_context(_loading(request))
-                    chunks = _as_requests(restic, request.snapshot)
-                    await self._replace_files(folder, options, chunks, partial(self._mark_restored, request))
-        return request.snapshot
-
     async def _restore_dump(self, request: RestoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
         """A command takes a cut input for all.  So the dump is fetched first, and its load outlasts the call."""
         if not request.snapshot.is_dump:
@@ -232,14 +213,6 @@ async def _ended(run: asyncio.Task[StoredSnapshot]) -> None:
 
 def _loading(request: RestoreSnapshotRequest | VerifySnapshotRequest) -> AbstractAsyncContextManager[Process]:
     return Restic(request.repository).loading(request.snapshot.id, filename(is_dump=request.snapshot.is_dump))
-
-
-async def _as_requests(restic: Process, snapshot: StoredSnapshot) -> AsyncIterator[RestoreVolumeRequest]:
-    chunks = received_chunks(restic, snapshot)
-    while chunk := await restic.on_thread(lambda: next(chunks, None)):
-        request = RestoreVolumeRequest()
-        request.chunk.CopyFrom(chunk)  # the constructor would serialize and parse it
-        yield request
 
 
 async def _verify(request: VerifySnapshotRequest, meter: _Meter) -> StoredSnapshot:

@@ -157,20 +157,11 @@ class VolumeRpcs(ContainerRpcs):
                     await _on_thread(clear_noted, note)
 
     async def _replace_files(
-        self,
-        folder: Path,
-        first: RestoreVolumeRequest,
-        requests: AsyncIterator[RestoreVolumeRequest],
-        on_replaced: Callable[[], None] = lambda: None,
+        self, folder: Path, first: RestoreVolumeRequest, requests: AsyncIterator[RestoreVolumeRequest]
     ) -> None:
         name = first.volume
         note = self._paths.restores_dir / f"restoring.{new_id()}"  # not a name that is being cleared
         staging = Staging(folder, note.name)
-
-        def conclude() -> None:
-            staging.sync_name()
-            on_replaced()
-
         with explained(name, "written"):
             if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
                 raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
@@ -179,7 +170,7 @@ class VolumeRpcs(ContainerRpcs):
                 await _stage(staging, requests, is_privileged=first.privileged)
                 await self._refuse_running(name)
                 (staging.exchange if first.replace else staging.publish)()  # on the loop: no task starts between
-                await _on_thread(conclude)
+                await _on_thread(staging.sync_name)
             finally:
                 await _on_thread(clear_noted, note)
 

@@ -9,7 +9,6 @@ from swarm_api.containers_pb2 import HealthLog
 from swarm_api.routing.labels import has_router_labels
 from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.standalone_pb2 import ClusterContainer
-from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.routes import containers
 from swarm_manager.http.docker.translate.container_shapes import CONFIG, HOST_CONFIG
@@ -172,10 +171,7 @@ def test_any_value_of_any_field_is_refused_or_can_be_shown(value):
         assert inspected(spec)["Config"]["ExposedPorts"]["80/tcp"] == {}, body
 
 
-async def test_compose_can_repeat_its_links_before_an_upgrade_is_finalized(api):
-    cluster = copy_of(api.store.snapshot.cluster)
-    cluster.version = "0.3"
-    api.store.put(cluster)
+async def test_compose_can_repeat_its_links(api):
     for name in ("front", "back"):
         await api.ok("POST", "/networks/create", {"Name": name})
     links = {"Links": ["shop-db-1:db"]}
