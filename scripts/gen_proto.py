@@ -16,8 +16,6 @@ from grpc_tools import protoc
 
 ROOT = Path(__file__).resolve().parent.parent / "proto"
 WELL_KNOWN = Path(protoc.__file__).parent / "_proto"
-WITH_FORMER_NAMES = ("control", "node", "objects", "specs", "types")
-ADD_FORMER_NAMES = "from swarm_api import compat as _compat\n_compat.add_former_names(__name__)\n"
 
 
 def generate(out: Path) -> None:
@@ -30,9 +28,6 @@ def generate(out: Path) -> None:
     ])  # fmt: skip
     if status != 0:
         sys.exit(f"gen_proto: protoc failed with status {status}; its message is above.")
-    for name in WITH_FORMER_NAMES:
-        with (out / "swarm_api" / f"{name}_pb2.py").open("a") as module:
-            module.write(ADD_FORMER_NAMES)
     for grpc_stub in (out / "swarm_api").glob("*_pb2_grpc.py"):
         if "Stub:" not in grpc_stub.read_text():
             grpc_stub.unlink()

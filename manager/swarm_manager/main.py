@@ -15,7 +15,6 @@ from swarm_api import defaults
 from swarm_api.daemon_settings import LOG_FORMATS, LOG_LEVELS
 from swarm_api.node_pb2 import InitRequest, RecoverRequest, RejoinRequest, RestoreRequest
 
-from swarm_manager import compat
 from swarm_manager.config import Settings, read_settings
 from swarm_manager.errors import ManagerError, StartError
 
@@ -42,13 +41,13 @@ def main(argv: list[str] | None = None) -> int:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # failed handshakes of strangers do not belong into the log
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     flags = vars(_parser().parse_args(argv))
-    command, request_flags = flags.pop("command"), compat.take_flags(flags)
+    command = flags.pop("command")
     try:
         settings = read_settings(flags)
         if command == "run":
             _run(settings)
         else:
-            _run_offline(command, settings, request_flags)
+            _run_offline(command, settings)
     except ManagerError as error:
         print(f"swarm-manager: {error}", file=sys.stderr)  # noqa: T201 - the command's own words
         return _EXIT_FAILED
@@ -65,8 +64,6 @@ def _parser() -> argparse.ArgumentParser:
         commands.add_parser(name, help=f"{does}; for 'swarm-cli {caller}'")
         for name, (does, caller) in _OFFLINE_COMMANDS.items()
     ]
-    for name, command in zip(_OFFLINE_COMMANDS, offline, strict=True):
-        compat.add_flags(name, command)
     for command in (run, *offline):
         command.add_argument(
             "--config",
@@ -90,9 +87,9 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _run_offline(command: str, settings: Settings, request_flags: dict[str, Any]) -> None:
-    """Answer the request on stdin, or the one that flags of 0.1 stand for."""
-    if sys.stdin.isatty() and not request_flags:
+def _run_offline(command: str, settings: Settings) -> None:
+    """Answer the request on stdin."""
+    if sys.stdin.isatty():
         raise StartError(f"only the node's daemon runs '{command}': use 'swarm-cli {_OFFLINE_COMMANDS[command][1]}'")
     from swarm_manager.offline.init import init
     from swarm_manager.offline.recover import recover
@@ -106,10 +103,6 @@ def _run_offline(command: str, settings: Settings, request_flags: dict[str, Any]
         "reissue": (RejoinRequest, reissue),
     }
     request_type, handle = handlers[command]
-    if request_flags:
-        response = handle(settings, compat.request_from(command, request_type, request_flags))
-        sys.stdout.write(compat.answer_text(command, response))
-        return
     try:
         request = request_type.FromString(sys.stdin.buffer.read())
     except DecodeError as error:

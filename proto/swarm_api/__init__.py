@@ -2,9 +2,3 @@
 
 Imports none of the three.
 """
-
-import sys
-
-from swarm_api.compat import MovedModules
-
-sys.meta_path.append(MovedModules())

@@ -32,7 +32,7 @@ class Progress:
 
 
 def issuer_progress(answer: IssueNodeCertificateResponse) -> Progress | None:
-    """Return how far the leader was that issued this certificate; None if it runs 0.6 or earlier, and does not say."""
+    """Return how far the leader was that issued this certificate; None if it does not say."""
     return Progress(answer.epoch, answer.committed_index) if answer.committed_index else None
 
 

@@ -537,5 +537,3 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONTROL']._serialized_start=19360
   _globals['_CONTROL']._serialized_end=27488
 # @@protoc_insertion_point(module_scope)
-from swarm_api import compat as _compat
-_compat.add_former_names(__name__)

@@ -71,5 +71,3 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODECONTROL']._serialized_start=2673
   _globals['_NODECONTROL']._serialized_end=3183
 # @@protoc_insertion_point(module_scope)
-from swarm_api import compat as _compat
-_compat.add_former_names(__name__)

@@ -291,5 +291,3 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FOLDERVERSIONS_SINCEENTRY']._serialized_start=20709
   _globals['_FOLDERVERSIONS_SINCEENTRY']._serialized_end=20753
 # @@protoc_insertion_point(module_scope)
-from swarm_api import compat as _compat
-_compat.add_former_names(__name__)

@@ -184,5 +184,3 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ROLEBINDING']._serialized_start=9850
   _globals['_ROLEBINDING']._serialized_end=9896
 # @@protoc_insertion_point(module_scope)
-from swarm_api import compat as _compat
-_compat.add_former_names(__name__)

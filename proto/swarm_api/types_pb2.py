@@ -155,5 +155,3 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PREVIEWLEAVERESPONSE']._serialized_start=5623
   _globals['_PREVIEWLEAVERESPONSE']._serialized_end=5681
 # @@protoc_insertion_point(module_scope)
-from swarm_api import compat as _compat
-_compat.add_former_names(__name__)

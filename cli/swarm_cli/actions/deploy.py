@@ -14,7 +14,6 @@ from swarm_cli.actions.show_urls import show_ports_and_runs, show_urls
 from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.local.docker_logins import docker_logins
 from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.document import print_document
@@ -133,6 +132,3 @@ def running_services(response: DeployStackResponse) -> list[str]:
         for change in response.changes
         if change.kind == ObjectKind.OBJECT_KIND_SERVICE and change.action != StackChange.ACTION_REMOVED
     ]
-
-
-keep_former_names(__name__)

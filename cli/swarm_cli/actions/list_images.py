@@ -2,7 +2,6 @@
 
 from swarm_api.images_pb2 import NodeImages
 
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import warn
 from swarm_cli.session import Session
 
@@ -14,6 +13,3 @@ def list_images(session: Session) -> list[NodeImages]:
         if node.problem:
             warn(f"The images of {node.node} are left out: {node.problem}")
     return [node for node in nodes if not node.problem]
-
-
-keep_former_names(__name__)

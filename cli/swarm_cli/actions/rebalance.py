@@ -7,9 +7,8 @@ from swarm_api.client._polling import poll
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import GetServiceResponse, RebalanceResponse
 from swarm_api.ids import short_id
-from swarm_api.naming import node_name, task_name
-from swarm_api.objects_pb2 import Node, Task
-from swarm_api.states import is_over, is_wanted
+from swarm_api.naming import node_name
+from swarm_api.objects_pb2 import Node
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.render.document import print_document
@@ -59,7 +58,7 @@ def _wait_until_rebalanced(client: "Client", service_ids: Sequence[str], wait: W
         return [_name_with_obstacle(one) for one in requested.values()]
 
     with client.connection.waiting():
-        _wait_until_none(left, wait, lambda names: f"still rebalancing: {', '.join(names)}")
+        _wait_until_none(left, wait)
     held_up = [service_id for service_id, one in last_seen.items() if one.progress.rebalance_waits_for]
     if held_up and (moves := client.rebalancing.start(held_up, dry_run=True).moves):
         names = sorted({_name_with_obstacle(last_seen[move.service_id]) for move in moves})
@@ -80,36 +79,13 @@ def move_table(answer: RebalanceResponse, nodes: Mapping[str, Node]) -> Table:
     return table
 
 
-def wait_drained(session: Session, node: Node, wait: Wait) -> None:
-    """Wait until a node has no tasks, as release 0.2 does. New code uses `Client.node_changes.wait_drained`."""
-
-    def describe(tasks: list[str]) -> str:
-        return f"{node_name(node)}: {len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} left: {'; '.join(tasks)}"
-
-    _wait_until_none(lambda: tasks_left(session.client, node), wait, describe)
-
-
-def tasks_left(client: "Client", node: Node) -> list[str]:
-    """Name the tasks that a node still has, as release 0.2 does. New code uses `Client.node_changes.drain_verdict`."""
-    return [_why_left(client, task, node) for task in client.tasks.list(node_ids=[node.id]) if not is_over(task)]
-
-
-def _why_left(client: "Client", task: Task, node: Node) -> str:
-    name = task_name(task, node_name(node))
-    if not is_wanted(task):
-        return f"{name} is being stopped"
-    others = client.tasks.list(service_ids=[task.service_id])
-    waiting = [other.status.err for other in others if other.replaces == task.id and other.status.err]
-    return f"{name} ({waiting[0].rstrip('.')})" if waiting else name
-
-
 @goes_on_when_interrupted()
-def _wait_until_none(ask: Callable[[], list[str]], wait: Wait, describe: Callable[[list[str]], str]) -> None:
+def _wait_until_none(ask: Callable[[], list[str]], wait: Wait) -> None:
     printed = ""
     for left in poll(ask, wait.timeout_s or None):
         if not left:
             return
-        line = describe(left)
+        line = f"still rebalancing: {', '.join(left)}"
         if line != printed and not wait.quiet:
             echo(line, err=True)
         printed = line

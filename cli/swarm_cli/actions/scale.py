@@ -4,7 +4,6 @@ import click
 from swarm_api.defaults import MAX_REPLICAS
 
 from swarm_cli.errors import InputError
-from swarm_cli.former_names import keep_former_names
 
 
 def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
@@ -18,6 +17,3 @@ def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
             raise InputError(f"Cannot scale {name} to {count}: a service has at most {MAX_REPLICAS} replicas.")
         parsed.append((name, int(count)))
     return parsed
-
-
-keep_former_names(__name__)

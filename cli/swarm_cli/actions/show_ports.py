@@ -86,7 +86,7 @@ def _place(found: PortAddress) -> str:
     port = found.port
     nodes = "the nodes" if _is_on_every_node(port) else "nodes with a task"
     if port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
-        nodes = found.node or nodes  # a manager of 0.6 names none
+        nodes = found.node
     if is_loopback(port.host_ip):
         return f" (only for programs on {nodes})"
     return "" if _is_on_every_node(port) else f" (on {nodes})"

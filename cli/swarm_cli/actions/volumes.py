@@ -12,7 +12,6 @@ from swarm_api.objects_pb2 import Volume, VolumeMove
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.volumes import move_text, shown_name, volume_users
 from swarm_cli.session import Session
@@ -79,6 +78,3 @@ def services_of(client: Client, volumes: Sequence[Volume]) -> list[str]:
     names = {name for volume in volumes for name in volume_users(volume)}
     found = client.services.list(make_filter(names=names)) if names else ()
     return [service.id for service in found if service.spec.HasField("replicated")]
-
-
-keep_former_names(__name__)

@@ -10,7 +10,6 @@ from click.core import ParameterSource
 from swarm_api.objects_pb2 import Service
 
 from swarm_cli.actions.last_lines import last_lines_on_failure
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.progress import progress
 from swarm_cli.session import Session
@@ -103,6 +102,3 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
 def _has_default_timeout() -> bool:
     context = click.get_current_context(silent=True)
     return context is not None and context.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-
-
-keep_former_names(__name__)

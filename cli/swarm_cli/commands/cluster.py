@@ -263,7 +263,7 @@ def leave(force: bool, ignore_budget: bool, yes: bool) -> None:
     if node is None and not force:
         raise CliError("This machine is not part of a cluster: there is nothing to leave.")
     daemon.ensure_running()
-    with contextlib.suppress(DaemonError):  # a daemon of 0.2 cannot ask
+    with contextlib.suppress(DaemonError):  # a node must be able to leave even if it cannot ask
         preview = daemon.call(lambda stub: stub.PreviewLeave, PreviewLeaveRequest(), _LEAVE_S)
         check_budgets(preview.blockers, ignore_budget=ignore_budget or force)
         for warning in preview.warnings:

@@ -112,7 +112,7 @@ def show(name: str | None) -> None:
         "valid_until": identity.not_after.isoformat(),
     }
     if current().format != "table":
-        print_document(data | {"role": identity.role}, current().format)  # a key of 0.1
+        print_document(data, current().format)
         return
     table = Table([Column(""), Column("", may_wrap=True)], has_header=False)
     for key, value in data.items():

@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from datetime import datetime
-from typing import Any
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -12,7 +11,6 @@ from swarm_api.kinds import KIND_OF_NOUN
 from swarm_api.text.event_text import ACTIONS
 from swarm_api.text.similar_names import did_you_mean
 
-from swarm_cli import compat
 from swarm_cli.actions.project_hints import with_project_hint
 from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
 from swarm_cli.flags.object_names import NODE, SERVICE, STACK
@@ -28,18 +26,14 @@ _FILTERS = ("type", "event", "name", "service", "node", "stack")
 @click.command()
 @click.option(
     "--since",
-    metavar="TIME",
-    callback=compat.time_or_version,
+    type=MOMENT,
     help="Show events since a timestamp (2026-12-17T09:00, UTC) or a relative time (2h).",
 )
 @click.option("--until", type=MOMENT, help="Stream events until this time; 0s is now.")
 @filter_option(_FILTERS)
 @click.option("--limit", type=Number(min=1), help="Exit after this many events.")
-@compat.kind_option
 @reading_options
-def events(
-    since: Any, until: datetime | None, filters: dict[str, list[str]], limit: int | None, kinds: tuple[str, ...]
-) -> None:
+def events(since: datetime | None, until: datetime | None, filters: dict[str, list[str]], limit: int | None) -> None:
     """Stream events from the cluster until interrupted.
 
     Use --since to include past events. To show only past events, add '--until 0s'.
@@ -47,11 +41,6 @@ def events(
     A filter may hold several values: '--filter type=task,node'. With --format json, each event is one line; with
     --format yaml, it is one document.
     """
-    if kinds:
-        if until or filters:
-            raise click.UsageError("--kind goes with neither --until nor --filter; use '--filter type=KIND'")
-        compat.print_changes(kinds, since or 0, limit)
-        return
     check_period(since, until)
     session = current()
     wanted = _event_filter(filters)
@@ -62,7 +51,7 @@ def events(
             line, color = event_line(event)
             echo(line, color=color)
         else:
-            echo(format_item(compat.with_former_keys(event_data(event)), session.format), nl=False)
+            echo(format_item(event_data(event), session.format), nl=False)
         if count == limit:
             return
 

@@ -16,7 +16,6 @@ from swarm_cli.actions.show_tasks import project_task_options, show_tasks, warn_
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import list_options
 from swarm_cli.flags.project import ProjectChoice, project_options
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.session import current
 
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
@@ -78,6 +77,3 @@ def _in_stack(stack: str, names: Sequence[str]) -> list[Service]:
         return in_stack(stack, stack_services(stack), names)
     except UnknownServiceError as error:
         raise CliError(str(error)) from None
-
-
-keep_former_names(__name__)

@@ -10,7 +10,6 @@ from swarm_cli.flags.common import check_filter, each, list_options, object_filt
 from swarm_cli.flags.dialects import DockerGroup
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.swarm_dialects import SERVICE_DIALECTS
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.runs import run_table
 from swarm_cli.render.services import service_table
@@ -79,6 +78,3 @@ def remove(names: tuple[str, ...]) -> None:
         echo(name)
 
     each(names, "removal", act)
-
-
-keep_former_names(__name__)

@@ -13,7 +13,6 @@ from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import ParamType
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
@@ -93,6 +92,3 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
         echo("\n".join(str(row[1]) for row in table.rows))
     else:
         session.show([{"port": row[0], "address": row[1]} for row in table.rows], lambda: table)
-
-
-keep_former_names(__name__)

@@ -13,7 +13,6 @@ from swarm_api.states import has_left
 from swarm_api.syntax.quantities import parse_age, parse_duration
 from swarm_api.text.enums import from_label
 
-from swarm_cli import compat
 from swarm_cli.commands import machines
 from swarm_cli.commands.backup import backup, restore
 from swarm_cli.commands.log_drain import log_drain
@@ -184,13 +183,10 @@ def inspect() -> None:
 )
 @web_options
 @certificate_option
-@compat.allow_privileged_option
 def update(**given: Any) -> None:
     """Update the cluster's settings."""
     if all(value in (None, ()) for value in given.values()):
         raise click.UsageError("Nothing to change: give a setting, such as --policy.")
-    if given["policy"] and given["allow_privileged"] is not None:
-        raise click.UsageError("give --policy or --allow-privileged, not both")
     check_quota_flags(given)
     if given["policy"] is None and not has_quota_flags(given) and (given["namespace"] or given["bind_roots"]):
         raise click.UsageError("--namespace and --bind-root go with --policy; --namespace also with a quota")
@@ -208,8 +204,6 @@ def update(**given: Any) -> None:
 def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
     if given["policy"] is not None:
         _set_policy(spec, given["policy"], given["namespace"], given["bind_roots"])
-    if given["allow_privileged"] is not None:
-        spec.allow_privileged = given["allow_privileged"]  # type: ignore[attr-defined]  # see swarm_api.compat
     if given["task_history_limit"] is not None:
         spec.task_history_limit = given["task_history_limit"]
     _set_kept_logs(spec, given["kept_logs_age"], given["kept_logs_size"])

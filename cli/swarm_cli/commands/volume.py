@@ -10,7 +10,7 @@ from typing import IO
 
 import click
 from swarm_api.backups_pb2 import BackupStatus
-from swarm_api.client.errors import DeniedError, RequestError, StreamBrokenError
+from swarm_api.client.errors import DeniedError, StreamBrokenError
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
@@ -114,7 +114,7 @@ def _services() -> dict[str, Sequence[str]] | None:
 
 def _backups() -> list[BackupStatus]:
     if not current().stale:  # only a leader lists them
-        with suppress(RequestError):  # managers of an earlier release have none
+        with suppress(DeniedError):
             return list(current().client.backups.list().backups)
     return []
 

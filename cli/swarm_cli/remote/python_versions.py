@@ -13,8 +13,6 @@ _CONTROL_START = 72  # after the archive's signature and its member debian-binar
 _HEADER_BYTES = 60
 _SIZE_FIELD = slice(48, 58)
 _DEPENDS = re.compile(rb"^Depends: python3 \(>= 3\.(\d\d)\), python3 \(<< 3\.(\d\d)\)", re.MULTILINE)
-#: These packages compress their control file with zstd, which Python reads only from 3.14 on.
-_BEFORE_0_3 = ("3.11", "3.12", "3.13")
 
 
 def supported_pythons(package: bytes) -> tuple[str, ...]:
@@ -22,8 +20,6 @@ def supported_pythons(package: bytes) -> tuple[str, ...]:
     archive = io.BytesIO(package)
     archive.seek(_CONTROL_START)
     header = archive.read(_HEADER_BYTES)
-    if header.startswith(b"control.tar.zst"):
-        return _BEFORE_0_3
     with (
         contextlib.suppress(ValueError, KeyError, EOFError, OSError, tarfile.TarError, zlib.error),
         tarfile.open(fileobj=io.BytesIO(archive.read(int(header[_SIZE_FIELD])))) as files,

@@ -9,7 +9,6 @@ from swarm_api.objects_pb2 import Service, SpecRevision
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.syntax.spec_diff import FieldChange, revisions, value_text
 
-from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.text import Cell, Column, Table
 from swarm_cli.render.units import ago
 
@@ -45,6 +44,3 @@ def diff_table(before: SpecRevision, after: SpecRevision, changes: Iterable[Fiel
             of=change._asdict(),
         )
     return table
-
-
-keep_former_names(__name__)

@@ -55,16 +55,6 @@ class ProbeResult:
 STALLED = ProbeResult(ProbeOutcome.SILENT, "connected, but nothing was answered")
 
 
-def first_reachable(addresses: Sequence[str], deadline: float) -> int | None:
-    """The index of the first `host:port` that accepts a TCP connection before `deadline` (monotonic seconds).
-
-    The next address is tried immediately when one refuses, and after a short delay when one does not answer, as a
-    machine without power.  None: none accepts.
-    """
-    found = quickest(addresses, deadline)
-    return None if found is None else found.number
-
-
 class Reached(NamedTuple):
     """The address that accepted a connection first, and how long its handshake took."""
 
@@ -73,7 +63,11 @@ class Reached(NamedTuple):
 
 
 def quickest(addresses: Sequence[str], deadline: float) -> Reached | None:
-    """As `first_reachable`, with the time."""
+    """The first `host:port` that accepts a TCP connection before `deadline` (monotonic seconds).
+
+    The next address is tried immediately when one refuses, and after a short delay when one does not answer, as a
+    machine without power.  None: none accepts.
+    """
     with _Race() as race:
         return race.run(iter(enumerate(addresses)), deadline)
 

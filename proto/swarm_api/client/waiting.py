@@ -255,6 +255,6 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         unsent_files=tuple(progress.unsent_files),
         folder_warnings=tuple(progress.folder_warnings),
         has_only_started=progress.verdict == progress.VERDICT_STARTED,
-        lacks_files=progress.lacks_files or bool(progress.unsent_files),
+        lacks_files=progress.lacks_files,
         since_start=progress.reason if progress.verdict == progress.VERDICT_STARTED else "",
     )

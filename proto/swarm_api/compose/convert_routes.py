@@ -36,12 +36,3 @@ def add_routes(spec: ServiceSpec, names: Names, section: Section) -> None:
         return route
 
     spec.routes.extend(section.warnings.each(section.items(ROUTES_KEY), convert))
-
-
-def warn_of_misplaced_routes(section: Section) -> None:
-    """Warn of routes that one service has under a wrong key. `convert` does that for all keys of the file."""
-    if "x-route" in section:
-        section.warnings.add((*section.position, "x-route"), f"has no effect; did you mean {ROUTES_KEY!r}?")
-    if ROUTES_KEY in (section.get("deploy") or {}):
-        position = (*section.position, "deploy", ROUTES_KEY)
-        section.warnings.add(position, "has no effect; put it on a service, next to its 'image'.")

@@ -16,7 +16,7 @@ Theory of operation
 
     A name that only workers have is not pinned: a worker must not choose what other nodes run.
 
-    The functions are pure.  Managers apply them; a client does so only until an upgrade is finalized.
+    The functions are pure.  Managers apply them.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -187,7 +187,7 @@ class _Chooser:
         if wish.given:
             choice.digest = wish.given
             choice.seen.knows_ids &= wish.given == self._had
-            if choice.seen.knows_ids:  # the managers chose this pin, and a client of 0.2 merely repeats it
+            if choice.seen.knows_ids:  # the managers chose this pin, and the caller merely repeats it
                 self._take_copy(is_noted=False)
         elif wish.build is not None:
             is_local = self._take_copy(is_noted=is_noted)

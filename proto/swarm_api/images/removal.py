@@ -1,6 +1,6 @@
 """Which names a RemoveImagesRequest takes from which nodes.
 
-The functions are pure.  Managers apply them; a client does so only until an upgrade is finalized.
+The functions are pure.  Managers apply them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -100,7 +100,7 @@ def next_mode(old: int, entry: Entry, *, is_deliberate: bool) -> int:
 
 @dataclass(frozen=True)
 class SentFiles:
-    """The entries of an archive by their paths. `checkout` is None if a manager of 0.5 has stored it."""
+    """The entries of an archive by their paths. `checkout` is None in an archive that 0.5 has stored."""
 
     entries: dict[str, Entry]
     checkout: Checkout | None = None

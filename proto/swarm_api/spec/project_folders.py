@@ -23,7 +23,7 @@ def is_ignored(name: str) -> bool:
 
 
 def is_cache(name: str) -> bool:
-    """Say whether a client of 0.5 leaves out a file or folder of this name."""
+    """Say whether the archives that 0.5 has stored leave out a file or folder of this name."""
     return bool(_CACHE.fullmatch(name))
 
 

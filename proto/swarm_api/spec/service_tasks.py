@@ -1,6 +1,6 @@
 """Which of a service's tasks take a signal, and where its ports answer.
 
-Managers apply these rules.  They stand here because a client applies them itself in a cluster of version 0.2.
+Managers apply these rules.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -33,16 +33,7 @@ def _message(message: Message, with_empty: bool) -> Any:
         if not message.HasField(field.name) if field.has_presence else not with_empty and not value:
             continue
         data[field.name] = field_data(field, value, with_empty=with_empty)
-    if with_empty:
-        data.update(former_keys(message, data))
     return data
-
-
-def former_keys(message: Message, data: dict[str, Any]) -> dict[str, Any]:
-    """Return the keys that 0.1 had in this message, with the values that follow from its data."""
-    if message.DESCRIPTOR.name == "ClusterSpec":
-        return {"allow_privileged": data.get("policy") == "privileged"}
-    return {"era": data["epoch"]} if "epoch" in data and hasattr(message, "era") else {}
 
 
 def field_data(field: Any, value: Any, *, with_empty: bool = True) -> Any:

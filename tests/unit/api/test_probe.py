@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.client.access import Credentials, Endpoint
-from swarm_api.client.probe import ProbeOutcome, first_reachable, probe
+from swarm_api.client.probe import ProbeOutcome, probe, quickest
 
 from tests.ports import free_port
 from tests.unit.api.conftest import Authority, Start
@@ -46,7 +46,7 @@ def greeter() -> Iterator[str]:
 def test_the_address_that_accepts_wins_over_those_that_refuse_and_those_that_do_not_exist() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         addresses = ["no-such-host.invalid:1", f"127.0.0.1:{free_port()}", f"127.0.0.1:{listener.getsockname()[1]}"]
-        assert first_reachable(addresses, deadline()) == 2
+        assert quickest(addresses, deadline()).number == 2
 
 
 def test_a_silent_address_does_not_hold_up_the_next_one() -> None:
@@ -58,13 +58,13 @@ def test_a_silent_address_does_not_hold_up_the_next_one() -> None:
             connection.connect_ex(full.getsockname())
             waiting.append(connection)
         addresses = [f"127.0.0.1:{full.getsockname()[1]}", f"127.0.0.1:{good.getsockname()[1]}"]
-        assert first_reachable(addresses, deadline()) == 1
+        assert quickest(addresses, deadline()).number == 1
         for connection in waiting:
             connection.close()
 
 
 def test_no_one_accepts() -> None:
-    assert first_reachable([f"127.0.0.1:{free_port()}"], deadline()) is None
+    assert quickest([f"127.0.0.1:{free_port()}"], deadline()) is None
 
 
 def test_a_manager_answers(authority: Authority, start: Start) -> None:

@@ -106,8 +106,6 @@ def test_json_has_stable_names(cluster: ServedCluster, swarm: Run) -> None:
         "severity": "info",
         "type": "task",
         "event": "start",
-        "kind": "task",
-        "action": "update",
         "id": cluster.tasks("web")[0].id,
         "name": "web.1",
         "message": "task web.1 on n1 is running",

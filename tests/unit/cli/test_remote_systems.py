@@ -102,11 +102,9 @@ def test_a_lock_that_stays_is_named(command: str, machine: Machine, program: Pro
         install_engine(machine)
 
 
-def test_a_package_tells_its_pythons(package: Package, tmp_path: Path) -> None:
+def test_a_package_tells_its_pythons(package: Package) -> None:
     assert supported_pythons(package.content) == ("3.11", "3.12", "3.13", "3.14")
     assert [supported_pythons(package.content[:size]) for size in (8, 100, 200)] == [(), (), ()]
-    subprocess.run(["dpkg-deb", "-Zzstd", "--build", "root", "as-released.deb"], cwd=tmp_path, check=True)
-    assert supported_pythons((tmp_path / "as-released.deb").read_bytes())[-1] == "3.13"
 
 
 @pytest.mark.parametrize(("python", "remedy"), [("3.9", "upgrade"), ("3.10", "upgrade"), ("3.15", "name a newer")])

@@ -58,8 +58,6 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
         warn(warning)
     if dry_run:
         return
-    if not plan.plan_id:  # a manager of 0.3 does not say
-        plan.is_harmless = is_harmless
     ask("The services will lack what they wrote after these backups.", yes=yes or plan.is_harmless)
     request.confirmed_plan = plan.plan_id
     request.confirmed.extend(planned.record.snapshot_id for planned in plan.restores)

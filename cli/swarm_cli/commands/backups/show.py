@@ -74,9 +74,7 @@ def _summary(listed: ListBackupsResponse) -> Table:
 def _last_loaded(status: BackupStatus) -> str:
     if not status.last_good.is_dump:
         return "-"
-    test = status.series.test
-    loaded_s = test.ended_s if test.was_loaded else status.loaded_s  # managers of 0.4 send only the former
-    return ago(Timestamp(seconds=loaded_s)) or "never"
+    return ago(Timestamp(seconds=status.loaded_s)) or "never"
 
 
 def _state(status: BackupStatus) -> str:

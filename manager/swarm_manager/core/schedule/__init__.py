@@ -2,7 +2,3 @@
 
 May import core.allocate, core.data, core.state and swarm_api.
 """
-
-from swarm_manager.core import data
-
-__path__.extend(data.__path__)  # release 0.4 has those modules here

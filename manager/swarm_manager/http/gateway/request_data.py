@@ -7,7 +7,6 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.text.enums import label_of
-from swarm_api.text.plain_data import former_keys
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.errors import BadRequestError
@@ -45,7 +44,7 @@ def _fill(message: Message, data: Any, path: str) -> None:
         if name.isidentifier() and name in fields:
             if value is not None:
                 _set(message, fields[name], value, f"{path}.{name}")
-        elif (name, value) not in former_keys(message, data).items():
+        else:
             shown = name[:_SHOWN_LENGTH]
             raise BadRequestError(f"{path} has no field {shown!r}{did_you_mean(shown, fields)}")
     return None

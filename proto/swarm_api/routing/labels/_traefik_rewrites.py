@@ -14,7 +14,7 @@ _PLAIN_CHANGES: tuple[list[str], ...] = ([], ["stripprefix"], ["addprefix"], ["s
 def set_rewrites(route: Route, middlewares: Sequence[tuple[str, Options]], hosts: Sequence[str]) -> list[HostRedirect]:
     """Apply those of a router's middlewares, each with its kind, and return the redirects of whole hosts.
 
-    Prefixes and such redirects are used where they say it all: they cost less, and nodes of 0.3 know them.
+    Prefixes and such redirects are used where they say it all: they cost less.
     """
     kinds = [kind for kind, _ in middlewares]
     login = next((kinds.index(kind) for kind in ("forwardauth", "basicauth") if kind in kinds), 0)

@@ -66,7 +66,6 @@ async def test_a_write_in_any_encoding(gateway: Gateway, encoding: str) -> None:
         (CreateServiceRequest, {"replicated": {"replicas": True}}, "must be a whole number"),
         (CreateServiceRequest, {"replicated": {}, "replicated_job": {}}, "exclude each other"),
         (UpdateClusterRequest, {"policy": "lax"}, "must be one of baseline, "),
-        (UpdateClusterRequest, {"allow_privileged": True}, "has no field 'allow_privileged'"),
         (UpdateClusterRequest, {"orphan_after": 5}, 'such as "90s"'),
         (UpdateClusterRequest, {"orphan_after": "1h"}, 'such as "90s"'),
         (UpdateClusterRequest, {"bind_roots": "/srv"}, "must be a list"),
