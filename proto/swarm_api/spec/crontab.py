@@ -1,14 +1,15 @@
 """Cron schedules: five fields as in crontab(5), or a name such as @daily, evaluated in a time zone.
 
-No clock is read.  When clocks are set forward, a time that does not exist is moved forward by the same amount.  When
-they are set back, a time that occurs twice counts once, unless the hour field is `*`: then both count, so that "every
-five minutes" stays that.
+No clock is read. Changes of the clocks count as in Debian's cron: a fixed time that is skipped comes when the gap ends,
+and one that is repeated comes once. A schedule whose minute or hour begins with `*` follows the clock as it is.
 """
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from datetime import date, datetime, timedelta, tzinfo
-from functools import lru_cache
+import re
+from bisect import bisect_right
+from datetime import UTC, datetime, tzinfo
+from typing import NewType
+
+from cronsim import CronSim, CronSimError
 
 _NAMED = {
     "@yearly": "0 0 1 1 *",
@@ -19,117 +20,83 @@ _NAMED = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-_MONTH_NAMES = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_MONTHS = {name: number for number, name in enumerate(_MONTH_NAMES, 1)}
-_WEEKDAYS = {name: number for number, name in enumerate(("sun", "mon", "tue", "wed", "thu", "fri", "sat"))}
-_LONGEST_MONTH = (31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
-_HORIZON_DAYS = 366 * 9  # between two 29ths of February lie eight years at most
+_FIELDS = {"minute": "0 to 59", "hour": "0 to 23", "day": "1 to 31", "month": "1 to 12", "weekday": "0 to 7"}
+_WORD = re.compile(r"\*|[0-9]{1,4}|[a-z]{3}")  # cronsim also knows `L` and `#`, which crontab(5) does not
+_QUARTER_S = 15 * 60
+
+#: The five fields of a valid schedule.
+Crontab = NewType("Crontab", str)
 
 
 class CrontabError(ValueError):
     """The expression cannot be parsed, or never matches; the text says why."""
 
 
-@dataclass(frozen=True, slots=True)
-class Crontab:
-    """A parsed schedule. Weekday 0 is Sunday."""
+class _Matches(CronSim):
+    """Seeks the hour in quarters, for zones whose clocks do not change on the hour, or not by an hour.
 
-    minutes: tuple[int, ...]
-    hours: tuple[int, ...]
-    days: frozenset[int]
-    months: frozenset[int]
-    weekdays: frozenset[int]
-    every_hour: bool
-    either_day: bool  # days and weekdays are both restricted: either may match
+    In whole hours, cronsim misses times on Lord Howe Island, and never ends on the Chatham Islands.
+    """
 
-    def is_on(self, day: date) -> bool:
-        """Whether the schedule matches the day."""
-        if day.month not in self.months:
+    def advance_hour(self) -> bool:
+        if self.dt.hour in self.hours:
             return False
-        of_month, of_week = day.day in self.days, day.isoweekday() % 7 in self.weekdays
-        return of_month or of_week if self.either_day else of_month and of_week
+        self.tick(seconds=_QUARTER_S - (self.dt.minute * 60 + self.dt.second) % _QUARTER_S)
+        return True
 
 
 def parse_crontab(expression: str) -> Crontab:
     """Parse an expression; CrontabError when it is invalid or never matches."""
     text = _NAMED.get(expression.strip().lower(), expression)
-    fields = text.lower().split()
-    if len(fields) != 5:
+    words = text.lower().split()
+    if len(words) != len(_FIELDS):
         raise CrontabError(
             f"{expression!r} is not a cron schedule: write minute, hour, day, month and weekday, such as '*/5 * * * *'."
         )
-    minute, hour, day, month, weekday = fields
-    parsed = Crontab(
-        minutes=tuple(sorted(_values(minute, "minute", 0, 59))),
-        hours=tuple(sorted(_values(hour, "hour", 0, 23))),
-        days=frozenset(_values(day, "day", 1, 31)),
-        months=frozenset(_values(month, "month", 1, 12, _MONTHS)),
-        weekdays=frozenset(number % 7 for number in _values(weekday, "weekday", 0, 7, _WEEKDAYS)),
-        every_hour=hour.startswith("*"),
-        either_day=not day.startswith("*") and not weekday.startswith("*"),
-    )
-    if not parsed.either_day and all(min(parsed.days) > _LONGEST_MONTH[month - 1] for month in parsed.months):
-        raise CrontabError(f"{expression!r} never matches: none of its months has a day {min(parsed.days)}.")
-    return parsed
+    fields = dict(zip(_FIELDS, words, strict=True))
+    for field, parts in fields.items():
+        for part in dict.fromkeys(parts.split(",")):
+            _check_part(field, part)
+    if not _is_valid(fields):
+        raise CrontabError(f"{expression!r} never matches: none of its months has a day {fields['day']}.")
+    return Crontab(" ".join(words))
 
 
-def _values(text: str, field: str, low: int, high: int, names: dict[str, int] | None = None) -> Iterator[int]:
-    for part in text.split(","):
-        span, slash, step_text = part.partition("/")
-        first, last = _span(span, field, low, high, names or {}, is_open=bool(slash))
-        step = _number(step_text, field, 1, high, {}) if slash else 1
-        yield from range(first, last + 1, step)
+def _check_part(field: str, part: str) -> None:
+    """Say what is wrong in one item of a field's list, because cronsim names only the field."""
+    for word in re.split("[-/]", part):
+        if not _WORD.fullmatch(word) or not _is_valid({field: word}):
+            raise CrontabError(f"The {field} field has {word or part!r}; it takes numbers from {_FIELDS[field]}.")
+    if not _is_valid({field: part}):
+        raise CrontabError(
+            f"The {field} field has {part!r}; write a range that does not end before it begins, such as 1-5, or a "
+            "step of at least 1, such as */2."
+        )
 
 
-def _span(text: str, field: str, low: int, high: int, names: dict[str, int], *, is_open: bool) -> tuple[int, int]:
-    if text == "*":
-        return low, high if field != "weekday" else 6
-    first_text, dash, last_text = text.partition("-")
-    first = _number(first_text, field, low, high, names)
-    if not dash:
-        return first, high if is_open else first
-    last = _number(last_text, field, low, high, names)
-    if last < first:
-        raise CrontabError(f"The {field} field has the range {text!r}, which ends before it begins.")
-    return first, last
-
-
-def _number(text: str, field: str, low: int, high: int, names: dict[str, int]) -> int:
-    if text in names:
-        return names[text]
-    if not (text.isascii() and text.isdecimal() and len(text) <= 4 and low <= int(text) <= high):
-        raise CrontabError(f"The {field} field has {text!r}; it takes numbers from {low} to {high}.")
-    return int(text)
+def _is_valid(fields: dict[str, str]) -> bool:
+    """Return whether cronsim takes these fields, with `*` for the others."""
+    try:
+        CronSim(" ".join(fields.get(field, "*") for field in _FIELDS), datetime.fromtimestamp(0, UTC))
+    except CronSimError:
+        return False
+    return True
 
 
 def next_after(table: Crontab, after_s: int, zone: tzinfo) -> int | None:
-    """The first match after `after_s`, in Unix seconds; None when there is none within nine years."""
-    first_day = datetime.fromtimestamp(after_s, zone).date() - timedelta(days=1)
-    for offset in range(_HORIZON_DAYS):
-        day = first_day + timedelta(days=offset)
-        if table.is_on(day) and (later := [moment for moment in _moments(table, day, zone) if moment > after_s]):
-            return later[0]
-    return None
+    """Return the first match after `after_s`, in Unix seconds, or None if there is none within 50 years."""
+    matches_s = (int(match.timestamp()) for match in _Matches(table, datetime.fromtimestamp(after_s, zone)))
+    # In the second pass of a repeated hour, cronsim begins with the fixed times of the first.
+    return next((match_s for match_s in matches_s if match_s > after_s), None)
 
 
 def last_until(table: Crontab, until_s: int, after_s: int, zone: tzinfo) -> int | None:
-    """The last match after `after_s` and up to `until_s`, in Unix seconds; None when there is none."""
-    last_day = datetime.fromtimestamp(until_s, zone).date() + timedelta(days=1)
-    days = (until_s - after_s) // 86400 + 4
-    for offset in range(min(days, _HORIZON_DAYS)):
-        day = last_day - timedelta(days=offset)
-        if table.is_on(day) and (found := [m for m in _moments(table, day, zone) if after_s < m <= until_s]):
-            return found[-1]
-    return None
+    """Return the last match after `after_s` and up to `until_s`, in Unix seconds, or None if there is none."""
 
+    def is_last_reached(moment_s: int) -> bool:
+        next_s = next_after(table, moment_s, zone)
+        return next_s is None or next_s > until_s
 
-@lru_cache(maxsize=32)  # a leader asks for the same days at each plan
-def _moments(table: Crontab, day: date, zone: tzinfo) -> Sequence[int]:
-    folds = (0, 1) if table.every_hour else (0,)
-    moments = {
-        int(datetime(day.year, day.month, day.day, hour, minute, tzinfo=zone, fold=fold).timestamp())
-        for hour in table.hours
-        for minute in table.minutes
-        for fold in folds
-    }
-    return tuple(sorted(moments))
+    # Searching backwards, cronsim would miss those same times.
+    passed_s = bisect_right(range(after_s, until_s), False, key=is_last_reached)
+    return after_s + passed_s if passed_s else None

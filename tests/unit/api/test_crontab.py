@@ -1,7 +1,7 @@
 """What a crontab expression means, in which zone, and what cannot be meant."""
 
 import itertools
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -42,9 +42,27 @@ def test_the_next_moments(expression: str, moments: list[str]) -> None:
     assert following(expression, datetime(2024, 2, 27, 10, 1, tzinfo=UTC)) == moments
 
 
-def test_a_time_that_does_not_exist_comes_an_hour_later() -> None:
-    before = datetime(2024, 3, 30, 12, 0, tzinfo=BERLIN)
-    assert following("30 2 * * *", before) == ["2024-03-31 03:30", "2024-04-01 02:30", "2024-04-02 02:30"]
+@pytest.mark.parametrize(
+    ("expression", "zone", "start", "moments"),
+    [
+        ("30 2 * * *", "Europe/Berlin", "2024-03-30 12:00", ["2024-03-31 03:00", "2024-04-01 02:30"]),
+        ("15,45 2 * * *", "Europe/Berlin", "2024-03-30 12:00", ["2024-03-31 03:00", "2024-04-01 02:15"]),
+        ("*/30 2 * * *", "Europe/Berlin", "2024-03-30 12:00", ["2024-04-01 02:00", "2024-04-01 02:30"]),
+        ("*/40 2 * * *", "Europe/Berlin", "2024-10-27 02:10", ["2024-10-27 02:40", "2024-10-27 02:00"]),
+        ("@daily", "America/Santiago", "2024-09-07 12:00", ["2024-09-08 01:00", "2024-09-09 00:00"]),
+        ("5 */7 * * *", "Australia/Lord_Howe", "2024-10-06 01:00", ["2024-10-06 07:05", "2024-10-06 14:05"]),
+        ("50 */3 * * *", "Pacific/Chatham", "2024-04-07 01:00", ["2024-04-07 03:50", "2024-04-07 06:50"]),
+    ],
+)
+def test_clocks_change_as_for_cron(expression, zone, start, moments):
+    assert following(expression, datetime.fromisoformat(start).replace(tzinfo=ZoneInfo(zone)), 2) == moments
+
+
+def test_in_a_repeated_hour_a_time_of_its_first_pass_is_past():
+    table, first = parse_crontab("30 2 * * *"), datetime(2024, 10, 27, 2, 30, tzinfo=BERLIN)
+    now_s = int(first.replace(minute=10, fold=1).timestamp())
+    assert next_after(table, now_s, BERLIN) == first.replace(day=28).timestamp()
+    assert last_until(table, now_s, now_s - 86400, BERLIN) == first.timestamp()
 
 
 def test_a_time_that_comes_twice_counts_once_but_every_half_hour_goes_on() -> None:
@@ -62,11 +80,24 @@ def test_a_time_that_comes_twice_counts_once_but_every_half_hour_goes_on() -> No
     [
         *("", "* * * *", "* * * * * *", "60 * * * *", "* 24 * * *", "* * 0 * *", "* * * 13 *", "* * * * 8"),
         *("*/0 * * * *", "5-1 * * * *", "a * * * *", "* * 30 feb *", "1- * * * *", ", * * * *", "-1 * * * *"),
-        *("@never", "² * * * *"),
+        *("@never", "² * * * *", "0 0 L * *", "0 0 LW * *", "0 0 * * 5L", "0 0 * * 1#2", "*/90 * * * *"),
     ],
 )
 def test_what_cannot_be_meant_is_refused(expression: str) -> None:
     with pytest.raises(CrontabError):
+        parse_crontab(expression)
+
+
+@pytest.mark.parametrize(
+    ("expression", "said"),
+    [
+        ("0 1,2-24 * * *", "hour field has '24'; it takes numbers from 0 to 23"),
+        ("0 0 * * fri-mon", "weekday field has 'fri-mon'; write a range that does not end before it begins"),
+        ("0 0 31 feb,apr *", "none of its months has a day 31"),
+    ],
+)
+def test_a_refusal_names_the_mistake(expression, said):
+    with pytest.raises(CrontabError, match=said):
         parse_crontab(expression)
 
 
@@ -89,6 +120,3 @@ def test_the_next_moment_is_the_last_one_until_itself(fields: tuple[str, ...], s
     assert found is not None and found > start_s
     assert last_until(table, found, start_s, zone) == found
     assert last_until(table, found - 1, start_s, zone) is None
-    assert table.is_on((datetime.fromtimestamp(found, zone) - timedelta(hours=1)).date()) or table.is_on(
-        datetime.fromtimestamp(found, zone).date()
-    )
