@@ -1,16 +1,19 @@
 """One request for the answer to an HTTP-01 challenge, sent to a chosen address."""
 
 import asyncio
-import contextlib
 import re
-import ssl
 from dataclasses import dataclass
+from importlib import import_module
+from typing import TYPE_CHECKING
 
 from swarm_api.releases import VERSION
 
+if TYPE_CHECKING:
+    from aiohttp import ClientResponse
+
 _TIMEOUT_S = 3.0
-_STATUS = re.compile(r"HTTP/1\.[01] (\d{3})")
-_LOCATION = re.compile(r"\r\nlocation:[ \t]*([!-~]{1,2000})[ \t]*\r\n", re.IGNORECASE)
+_MAX_BYTES = 64 * 1024  # of a header, and of the body
+_LOCATION = re.compile(r"[!-~]{1,2000}")
 _REDIRECTS = (301, 302, 307, 308)
 
 
@@ -43,43 +46,39 @@ class Answer:
 
 
 async def probe(address: str, target: Target, expected: str) -> Answer | None:
-    """Return the server's answer, or None if there is none."""
-    request = (
-        f"GET {target.path} HTTP/1.1\r\nHost: {target.authority}\r\nUser-Agent: raftswarm/{VERSION}\r\n"
-        "Accept: */*\r\nConnection: close\r\n\r\n"
-    )
+    """Return the server's answer, or None if there is none. Use no proxy, and follow no redirect."""
+    # Most managers never need aiohttp, and importing it would hold up the event loop.
+    await asyncio.to_thread(import_module, "aiohttp")
+    import aiohttp
+    from yarl import URL
+
+    origin = URL.build(scheme=target.scheme, host=address, port=target.port)
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
-            reader, writer = await _connect(address, target)
-            with contextlib.closing(writer):
-                writer.write(request.encode())
-                return await _read(reader, expected)
-    except asyncio.IncompleteReadError as error:
-        return Answer() if error.partial else None
-    except asyncio.LimitOverrunError:
+        async with (
+            asyncio.timeout(_TIMEOUT_S),
+            aiohttp.ClientSession(auto_decompress=False, max_field_size=_MAX_BYTES) as session,
+            session.get(
+                URL(f"{origin}{target.path}", encoded=True),
+                headers={"Host": target.authority, "User-Agent": f"raftswarm/{VERSION}", "Accept-Encoding": "identity"},
+                allow_redirects=False,
+                ssl=False,  # a CA accepts any certificate here, because the host has yet to get a good one
+                server_hostname=target.host if target.scheme == "https" else None,
+            ) as response,
+        ):
+            return await _read(response, expected.encode())
+    except (aiohttp.ClientResponseError, aiohttp.ClientPayloadError):  # something answers, but not in HTTP
         return Answer()
-    except OSError:
+    except (aiohttp.ClientError, OSError):
         return None
 
 
-async def _connect(address: str, target: Target) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    if target.scheme == "http":
-        return await asyncio.open_connection(address, target.port)
-    # A CA accepts any certificate here, because the host has yet to get a good one.
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.check_hostname = False
-    tls.verify_mode = ssl.CERT_NONE
-    return await asyncio.open_connection(address, target.port, ssl=tls, server_hostname=target.host)
-
-
-async def _read(reader: asyncio.StreamReader, expected: str) -> Answer:
-    head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-    status_line, location = _STATUS.match(head), _LOCATION.search(head)
-    status = int(status_line[1]) if status_line else 0
-    if status in _REDIRECTS and location:
-        return Answer(location=location[1])
-    if status == 200:
-        with contextlib.suppress(asyncio.IncompleteReadError):
-            await reader.readuntil(expected.encode())
-            return Answer(is_ours=True)
-    return Answer()
+async def _read(response: "ClientResponse", expected: bytes) -> Answer:
+    location = response.headers.get("Location", "").strip()
+    if response.status in _REDIRECTS and _LOCATION.fullmatch(location):
+        return Answer(location=location)
+    if response.status != 200:
+        return Answer()
+    body = b""
+    while expected not in body and (part := await response.content.read(_MAX_BYTES - len(body))):
+        body += part
+    return Answer(is_ours=expected in body)
